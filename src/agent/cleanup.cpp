@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "skiff/agent/node_runtime.hpp"
 #include "skiff/kubelet/pod_logs.hpp"
 #include "skiff/linux/cgroup.hpp"
 #include "skiff/linux/firewall.hpp"
@@ -20,7 +21,6 @@
 #include "skiff/process/options.hpp"
 #include "skiff/process/start_error.hpp"
 #include "skiff/proxy/proxy.hpp"
-#include "skiff/runtime/runtime.hpp"
 
 namespace skiff::agent {
 namespace {
@@ -36,10 +36,6 @@ sys::HostRecord file_record(const std::string& data_dir) {
   return sys::HostRecord(data_dir + "/host-changes");
 }
 
-bool runtime_ran_since_boot(const std::string& data_dir) {
-  return ::access((process::runtime_state_dir(data_dir) + "/sandboxes").c_str(), F_OK) == 0;
-}
-
 bool has_proxy_table() {
   const auto socket = netlink::open_socket(netlink::Protocol::netfilter);
   if (!socket) return false;
@@ -52,23 +48,10 @@ bool has_proxy_table() {
 }
 
 Task<Result<void>> kill_pods(Env env, std::string data_dir) {
-  if (!runtime_ran_since_boot(data_dir)) co_return Result<void>();
   // The runtime creates its directories again if they were deleted.
-  if (::access(data_dir.c_str(), F_OK) != 0) SKIFF_CO_CHECK(process::claim_data_dir(data_dir));
-  runtime::RuntimeOptions options;
-  options.state_dir = process::runtime_state_dir(data_dir);
-  options.data_dir = data_dir + "/runtime";
-  options.netns_dir = runtime::kStandardNetnsDirectory;
-  auto created = runtime::make_runtime(env, std::move(options));
-  if (!created) co_return created.error();
-  const std::unique_ptr<runtime::Runtime> runtime = std::move(*created);
-  Result<void> outcome = co_await runtime->recover();
-  for (const runtime::SandboxStatus& sandbox : runtime->list_sandboxes()) {
-    const Result<void> removed = co_await runtime->remove_sandbox(sandbox.id);
-    if (outcome && !removed) outcome = removed;
-  }
-  co_await runtime->close();
-  co_return outcome;
+  if (runtime_ran_since_boot(data_dir) && ::access(data_dir.c_str(), F_OK) != 0)
+    SKIFF_CO_CHECK(process::claim_data_dir(data_dir));
+  co_return co_await remove_all_pods(env, data_dir);
 }
 
 // The host's end of a pod's veth pair names its owner in its alias.
@@ -199,6 +182,8 @@ Task<Result<void>> clean_up_node(Env env, std::string data_dir, std::vector<std:
   // Unless this node has run since the last boot, such links and rules are another node's.
   if (kernel_record(data_dir).exists() || runtime_ran_since_boot(data_dir)) {
     outcome = co_await undo_kernel_changes(env, data_dir, report);
+  } else {
+    outcome = co_await remove_all_pods(env, data_dir);  // a CRI runtime keeps them over a reboot
   }
   remove_alias(data_dir);
   process::report_start(data_dir, {});

@@ -45,7 +45,7 @@ std::set<std::string> names_of_images(const std::vector<runtime::Image>& images)
 
 }  // namespace
 
-Task<void> preload_images(Env env, runtime::ImageStore* images, NodeProblems* problems,
+Task<void> preload_images(Env env, runtime::ImageService* images, NodeProblems* problems,
                           std::string directory) {
   const auto listed = co_await images->list();
   std::set<std::string> present;
@@ -55,13 +55,19 @@ Task<void> preload_images(Env env, runtime::ImageStore* images, NodeProblems* pr
   };
   auto read = [directory] { return scan_archives(directory); };
   const Archives archives = co_await env.blocking->run(std::move(read));
+  if (images->store() == nullptr) {
+    if (archives.versions.empty()) co_return;
+    problems->add({"the image archives in " + directory + " cannot be imported through the CRI",
+                   "import them with the runtime's own tool, remove them, and restart skiff"});
+    co_return;
+  }
   api::Value record = archives.record.is_object() ? archives.record : api::Value::object();
   for (const auto& [name, version] : archives.versions) {
     const api::Value& known = archives.record[name];
     const bool unchanged = known["version"].as_string() == version;
     if (unchanged && std::ranges::all_of(known["images"].items(), is_present)) continue;
     const std::string path = directory + "/" + name;
-    const auto imported = co_await images->import_archive(path);
+    const auto imported = co_await images->store()->import_archive(path);
     if (!imported) {
       log::warn("agent", "failed to import image archive", {{"error", imported.error()}});
       problems->add({"failed to import an image archive: " + imported.error().message,

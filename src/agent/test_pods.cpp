@@ -46,18 +46,27 @@ Result<std::vector<netlink::IpAddress>> parse_address_list(const api::Value& lis
   return addresses;
 }
 
-runtime::ContainerConfig test_container(const runtime::Image& image, std::string apparmor) {
+runtime::ContainerConfig test_container(const runtime::Image& image,
+                                        const TestPods::Options& options) {
   runtime::ContainerConfig config;
   config.name = kProbeCommand;
-  config.image = config.image_id = image.id;
-  config.rootfs.lower_dirs = image.layers;
+  if (options.uses_cri) {
+    runtime::Mount& program = config.mounts.emplace_back();
+    program.container_path = "/skiff";
+    program.host_path = image.layers.front() + "/skiff";
+    program.read_only = true;
+    config.security.run_as_user = 0;
+  } else {
+    config.image = config.image_id = image.id;
+    config.rootfs.lower_dirs = image.layers;
+  }
   config.command = {"/skiff", kProbeCommand};
   config.working_dir = "/";
   // It runs as root because a rootless node may have no other user.
   config.security.drop_capabilities = {"ALL"};
   config.security.no_new_privileges = true;
   config.security.read_only_root = true;
-  config.security.apparmor = std::move(apparmor);
+  config.security.apparmor = options.apparmor;
   return config;
 }
 
@@ -160,7 +169,7 @@ Task<Result<std::string>> TestPods::start(runtime::Image image, TestPodInfo* inf
   SKIFF_CO_TRY(const std::string sandbox_id, co_await std::move(running));
   auto attaching = attach(sandbox_id, info);
   SKIFF_CO_CHECK(co_await std::move(attaching));
-  auto creating = runtime_.create_container(sandbox_id, test_container(image, options_.apparmor));
+  auto creating = runtime_.create_container(sandbox_id, test_container(image, options_));
   SKIFF_CO_TRY(const std::string container_id, co_await std::move(creating));
   auto starting = runtime_.start_container(container_id);
   SKIFF_CO_CHECK(co_await std::move(starting));

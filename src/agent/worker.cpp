@@ -13,6 +13,7 @@
 #include "skiff/agent/check_firewall.hpp"
 #include "skiff/agent/cleanup.hpp"
 #include "skiff/agent/images_lock.hpp"
+#include "skiff/agent/node_runtime.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/supervisor.hpp"
 #include "skiff/cli/paths.hpp"
@@ -22,7 +23,6 @@
 #include "skiff/pki/keys.hpp"
 #include "skiff/process/data_dir.hpp"
 #include "skiff/process/process.hpp"
-#include "skiff/process/runtime_handlers.hpp"
 #include "skiff/process/version.hpp"
 #include "skiff/process/zpages.hpp"
 #include "skiff/wellknown/autonomous_node.hpp"
@@ -270,7 +270,7 @@ Task<Result<void>> Worker::start(TaskGroup& group) {
   if (images_open_) {
     supervise(env_, "image-preload", group, [this](TaskGroup& tasks) {
       tasks.spawn("preload images",
-                  preload_images(env_, images_.get(), &problems_, options_.data_dir + "/preload"));
+                  preload_images(env_, &node_images(), &problems_, options_.data_dir + "/preload"));
     });
   }
   co_return Result<void>();
@@ -295,7 +295,7 @@ Task<Result<void>> Worker::start_kubelet(TaskGroup* parent) {
 void Worker::create_kubelet() {
   const Env env = component_env(env_, "kubelet");
   const ComponentScope scope(env);
-  kubelet_ = std::make_unique<kubelet::Kubelet>(env, client_, informers_, *runtime_, *images_,
+  kubelet_ = std::make_unique<kubelet::Kubelet>(env, client_, informers_, *runtime_, node_images(),
                                                 pod_network(), kubelet_options_);
 }
 
@@ -381,17 +381,18 @@ Task<Result<void>> Worker::open_images() {
   co_return Result<void>();
 }
 
-Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
-  SKIFF_CO_CHECK(sys::check_kernel());
+Task<Result<void>> Worker::make_runtime() {
+  const Env env = component_env(env_, "runtime");
+  const std::string& socket = options_.container_runtime_socket;
+  if (!uses_cri()) SKIFF_CO_CHECK(sys::check_kernel());
   SKIFF_CO_CHECK(co_await open_images());
-  runtime::RuntimeOptions runtime_options;
-  runtime_options.state_dir = process::runtime_state_dir(options_.data_dir);
-  runtime_options.data_dir = options_.data_dir + "/runtime";
-  runtime_options.netns_dir = runtime::kStandardNetnsDirectory;
-  SKIFF_CO_TRY(runtime_options.handlers,
-               process::parse_runtime_handlers(options_.runtime_handlers));
-  runtime_options.seccomp_profile_root = options_.data_dir + "/kubelet/seccomp";
-  auto created = runtime::make_runtime(component_env(env_, "runtime"), std::move(runtime_options));
+  Task<Result<void>> switching = switch_runtime(env, options_.data_dir, socket);
+  SKIFF_CO_CHECK(co_await std::move(switching));
+  if (uses_cri()) {
+    const runtime::RemoteOptions remote = remote_options(options_.data_dir, socket);
+    SKIFF_CO_TRY(cri_images_, runtime::make_remote_images(env, remote, options_.default_registry));
+  }
+  auto created = make_node_runtime(env, options_.data_dir, socket);
   if (!created) {
     log::warn(
         "agent",
@@ -403,12 +404,18 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   }
   runtime_ = std::move(*created);
   SKIFF_CO_CHECK(co_await runtime_->recover());
-  images_->set_in_use([runtime = runtime_.get()](const std::string& image_id) {
+  node_images().set_in_use([runtime = runtime_.get()](const std::string& image_id) {
     return std::ranges::any_of(runtime->list_containers(), [&](const runtime::ContainerStatus& c) {
       const auto& mounted = c.config.volume_images;
       return c.config.image_id == image_id || std::ranges::count(mounted, image_id) != 0;
     });
   });
+  co_return Result<void>();
+}
+
+Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
+  SKIFF_CO_CHECK(co_await make_runtime());
+  if (!runtime_) co_return Result<void>();
   if (!options_.disabled("network")) SKIFF_CO_CHECK(co_await make_network());
 
   kubelet::Options o;

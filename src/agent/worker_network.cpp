@@ -1,6 +1,7 @@
 // The Worker's network components: service proxy, DNS, pod network, routes and NetworkPolicies.
 #include <algorithm>
 
+#include "cri_network.hpp"
 #include "skiff/agent/check_firewall.hpp"
 #include "skiff/agent/worker.hpp"
 #include "skiff/base/supervisor.hpp"
@@ -178,6 +179,7 @@ Task<Result<void>> Worker::make_network() {
   o.underlay = underlay_of(options_);
   network_ = std::make_unique<network::Network>(env_, std::move(o));
   co_await make_extensible_network();
+  if (uses_cri()) cri_network_ = make_cri_network(env_, *runtime_, network_.get());
   network::RouteOptions route_options;
   route_options.node_name = options_.node_name;
   route_options.cluster_cidr = ranges_.cluster;
@@ -216,7 +218,8 @@ Task<void> Worker::make_extensible_network() {
   o.cni = cni_options_of(options_, ranges_.cluster);
   o.socket = plugin_socket_of(options_);
   o.node_name = options_.node_name;
-  o.install_at_start = options_.cni_config_dir != process::ServerOptions().cni_config_dir;
+  o.install_at_start =
+      uses_cri() || options_.cni_config_dir != process::ServerOptions().cni_config_dir;
   extensible_network_ =
       std::make_unique<network::ExtensibleNetwork>(env_, informers_, *network_, std::move(o));
   return extensible_network_->open(sandbox_ids());
@@ -229,11 +232,17 @@ Task<void> Worker::make_cni_network() {
               "does, add --disable network-policy to turn off this warning");
   }
   network::remove_plugin_config(options_.cni_config_dir, plugin_socket_of(options_));
+  if (uses_cri()) {
+    cri_network_ = make_cri_network(env_, *runtime_, nullptr);
+    co_return;
+  }
   cni_ = std::make_unique<network::CniNetwork>(env_, cni_options_of(options_, ranges_.cluster));
-  return cni_->open(sandbox_ids());
+  Task<void> opening = cni_->open(sandbox_ids());
+  co_await std::move(opening);
 }
 
 network::PodNetwork* Worker::pod_network() const {
+  if (cri_network_) return cri_network_.get();
   if (cni_) return cni_.get();
   return extensible_network_.get();
 }
@@ -264,7 +273,7 @@ void Worker::add_network_annotations(kubelet::Options& kubelet) const {
   annotations["skiff.io/service-proxy"] = uses_userspace_proxy() ? "userspace" : "nftables";
   annotations[wellknown::kNetworkPolicyByPlugin] =
       leaves_policies_to_plugin(options_) ? "true" : "";
-  annotations[wellknown::kCniPodNetwork] = cni_ ? "true" : "";
+  annotations[wellknown::kCniPodNetwork] = !network_ && pod_network() != nullptr ? "true" : "";
   const auto reserve = [&annotations](const char* owner, bool enabled, const std::string& ports) {
     annotations[wellknown::reserved_ports_annotation(owner)] = enabled ? ports : "";
   };

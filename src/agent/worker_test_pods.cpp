@@ -17,8 +17,9 @@ void append_addresses(std::string_view list, std::vector<netlink::IpAddress>& ou
 void Worker::make_test_pods(std::string image) {
   TestPods::Options o;
   // Multus refuses pods that the API does not know.
-  o.network = network_ ? network_.get() : pod_network();
+  o.network = network_ && !uses_cri() ? network_.get() : pod_network();
   o.uses_cni = cni_ != nullptr;
+  o.uses_cri = uses_cri();
   o.image = [this, image] { return images_->resolve(image); };
   o.describe_node = [this] {
     TestPodInfo info;

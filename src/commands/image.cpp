@@ -13,6 +13,7 @@
 #include "node_images.hpp"
 #include "pull_bar.hpp"
 #include "skiff/agent/images_lock.hpp"
+#include "skiff/agent/node_runtime.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/program.hpp"
@@ -218,6 +219,10 @@ Task<Result<api::Value>> call_local_cluster(Env env, Arguments args, NodeCall ca
 
 // Works on the image store directly, while no node is running.
 Task<Result<api::Value>> run_offline(Env env, std::string data_dir, NodeCall call) {
+  if (const std::string socket = agent::last_runtime_socket(data_dir); !socket.empty()) {
+    co_return unavailable("the node is not running, and its images are in the CRI runtime at " +
+                          socket + "; start the node, or use that runtime's own tool");
+  }
   const std::string ref(call.query.get("ref"));
   const std::string path(call.query.get("path"));
   const std::string name(call.query.get("name"));

@@ -86,9 +86,11 @@ class ClientCall final : public Stream, private StreamEvents {
     return stream ? Result<void>() : stream.error();
   }
 
+  void set_max_response(std::size_t bytes) { max_response_ = bytes; }
+
   Task<Result<std::optional<std::string>>> next() override {
     for (;;) {
-      SKIFF_CO_TRY(auto message, take_message(input_));
+      SKIFF_CO_TRY(auto message, take_message(input_, max_response_));
       if (message) co_return message;
       if (ended_) co_return end();
       SKIFF_CO_CHECK(co_await transport_.flush());
@@ -119,7 +121,7 @@ class ClientCall final : public Stream, private StreamEvents {
   }
   bool on_data(std::int32_t /*stream*/, std::string_view bytes) override {
     input_ += bytes;
-    return input_.size() <= kMaxMessage + 64;
+    return input_.size() <= max_response_ + 64;
   }
   void on_end(std::int32_t /*stream*/) override { ended_ = true; }
   void on_close(std::int32_t /*stream*/, std::uint32_t error) override {
@@ -130,6 +132,7 @@ class ClientCall final : public Stream, private StreamEvents {
 
   std::string request_;
   std::string input_;
+  std::size_t max_response_ = kMaxMessage;
   std::string http_status_;
   int status_ = -1;
   std::string message_;
@@ -161,18 +164,21 @@ Task<Result<std::string>> unary_response(ClientCall* call) {
 }
 
 Task<Result<std::string>> call_once(Env env, std::string socket, std::string method,
-                                    std::string request, Duration timeout) {
+                                    std::string request, Duration timeout,
+                                    std::size_t max_response) {
   auto beginning = begin(env, std::move(socket), std::move(method), std::move(request), timeout);
   SKIFF_CO_TRY(const auto call, co_await std::move(beginning));
+  call->set_max_response(max_response);
   co_return co_await unary_response(call.get());
 }
 
 }  // namespace
 
 Task<Result<std::string>> call(Env env, std::string socket, std::string method, std::string request,
-                               Duration timeout) {
+                               Duration timeout, std::size_t max_response) {
   const std::string what = method;
-  auto calling = call_once(env, std::move(socket), std::move(method), std::move(request), timeout);
+  auto calling = call_once(env, std::move(socket), std::move(method), std::move(request), timeout,
+                           max_response);
   auto response = co_await with_timeout(*env.clock, timeout, what, std::move(calling));
   if (!response && response.error().code == Code::timeout) {
     co_return error_of(4, "context deadline exceeded");

@@ -83,7 +83,7 @@ class ServerConnection final : private StreamEvents {
     if (method == methods_.end()) {
       co_return Error{Code::not_acceptable, "unknown method " + call->method};
     }
-    SKIFF_CO_TRY(auto request, take_message(call->input));
+    SKIFF_CO_TRY(auto request, take_message(call->input, kMaxMessage));
     if (!request) co_return Error{Code::bad_request, "the request message is missing"};
     auto work = method->second(std::move(*request));
     co_return co_await std::move(work);

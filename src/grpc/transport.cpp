@@ -164,15 +164,16 @@ std::string frame_message(std::string_view message) {
   return out;
 }
 
-Result<std::optional<std::string>> take_message(std::string& input) {
+Result<std::optional<std::string>> take_message(std::string& input, std::size_t limit) {
   if (input.size() < kLengthPrefixBytes) return std::optional<std::string>();
   std::size_t size = 0;
   for (std::size_t i = 1; i < kLengthPrefixBytes; ++i) {
     size = size << 8U | static_cast<unsigned char>(input[i]);
   }
-  if (input[0] != '\0' || size > kMaxMessage) {
+  if (input[0] != '\0' || size > limit) {
     return Error{Code::bad_request, input[0] != '\0' ? "unexpected compressed message"
-                                                     : "a message is longer than 4 MiB"};
+                                                     : "a message is longer than " +
+                                                           std::to_string(limit >> 20U) + " MiB"};
   }
   if (input.size() - kLengthPrefixBytes < size) return std::optional<std::string>();
   std::string message = input.substr(kLengthPrefixBytes, size);

@@ -60,7 +60,7 @@ class Transport {
 // Returns a Length-Prefixed-Message, uncompressed.
 std::string frame_message(std::string_view message);
 // Removes one complete message from `input`; empty if it is incomplete. Fails with bad_request if
-// it is compressed or longer than kMaxMessage.
-Result<std::optional<std::string>> take_message(std::string& input);
+// it is compressed or longer than `limit` bytes.
+Result<std::optional<std::string>> take_message(std::string& input, std::size_t limit);
 
 }  // namespace skiff::grpc

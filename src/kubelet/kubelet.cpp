@@ -55,7 +55,7 @@ std::shared_ptr<PeerImageMirror> make_peers(Env env, client::InformerFactory& in
 class Kubelet::Impl {
  public:
   Impl(Env env, client::Client& client, client::InformerFactory& informers,
-       runtime::Runtime& runtime, runtime::ImageStore& images, network::PodNetwork* network,
+       runtime::Runtime& runtime, runtime::ImageService& images, network::PodNetwork* network,
        Options options)
       : env_(env),
         options_(std::move(options)),
@@ -106,9 +106,10 @@ class Kubelet::Impl {
         server_(env, api_, server_options()),
         registration_(env.executor),
         worker_tasks_(env.executor) {
-    if (peers_ && !options_.client_identity.empty()) {
-      images.set_peers([all = std::weak_ptr(peers_)](std::string image, runtime::LayerDigests layer,
-                                                     std::uint64_t from) {
+    if (peers_ && images.store() != nullptr && !options_.client_identity.empty()) {
+      images.store()->set_peers([all = std::weak_ptr(peers_)](std::string image,
+                                                              runtime::LayerDigests layer,
+                                                              std::uint64_t from) {
         return PeerImageMirror::request_layer(all.lock(), std::move(image), std::move(layer), from);
       });
     }
@@ -503,6 +504,7 @@ class Kubelet::Impl {
   Task<void> watch_runtime() {
     while (const auto event = co_await runtime_.next_event()) {
       if (event->type == runtime::RuntimeEvent::Type::resync) {
+        if (registered_ && !stopping_) worker_tasks_.spawn("node status", node_.report());
         for (const auto& [uid, w] : workers_) w->request_sync();
         continue;
       }
@@ -576,7 +578,7 @@ class Kubelet::Impl {
 };
 
 Kubelet::Kubelet(Env env, client::Client& client, client::InformerFactory& informers,
-                 runtime::Runtime& runtime, runtime::ImageStore& images,
+                 runtime::Runtime& runtime, runtime::ImageService& images,
                  network::PodNetwork* network, Options options)
     : impl_(std::make_unique<Impl>(env, client, informers, runtime, images, network,
                                    std::move(options))) {}

@@ -28,6 +28,9 @@ Result<api::Value> ask_node(const std::string& path, const api::Value& request) 
   const std::string text = api::to_json(request);
   std::string reply;
   socket.connect(asio::local::stream_protocol::endpoint(path), ec);
+  // While skiff is stopped, the interface ends with its namespace, and the address with it.
+  const bool stopped = ec == asio::error::connection_refused || ec.value() == ENOENT;
+  if (stopped && request["command"].as_string() == "DEL") return api::Value();
   if (!ec) asio::write(socket, asio::buffer(text), ec);
   if (!ec) socket.shutdown(asio::socket_base::shutdown_send, ec);
   if (!ec) asio::read(socket, asio::dynamic_buffer(reply, cni::kMaxMessageBytes), ec);

@@ -12,10 +12,10 @@ namespace {
 bool is_kubelet_flag(std::string_view name) {
   constexpr std::string_view kFlags =
       "bind-address client-ca-file cluster-dns cni-bin-dir cni-conf-dir config "
-      "data-dir default-registry disable help "
+      "container-runtime-endpoint data-dir default-registry disable help "
       "image-credential-provider-bin-dir image-credential-provider-config kubeconfig "
       "kubelet-config kubelet-port log-level node-external-ip node-ip node-label node-name "
-      "node-taint registries rotate-server-certificates runtime-handler";
+      "node-taint registries rotate-server-certificates";
   return std::ranges::count(split_nonempty<std::string_view>(kFlags, " "), name) != 0;
 }
 

@@ -21,7 +21,6 @@
 #include "skiff/process/access_options.hpp"
 #include "skiff/process/data_dir.hpp"
 #include "skiff/process/flag_list.hpp"
-#include "skiff/process/runtime_handlers.hpp"
 
 namespace skiff::process {
 namespace {
@@ -191,9 +190,9 @@ void add_node_flags(cli::Flags& f, ServerOptions& o) {
   f.add("node-label", &o.node_labels, "KEY=VALUE,...", "labels to set on this node");
   f.add("node-taint", &o.node_taints, "KEY=VALUE:EFFECT,...",
         "taints to set when this node first registers");
-  f.add("runtime-handler", &o.runtime_handlers, "NAME=PATH,...",
-        "RuntimeClass handlers; PATH is the absolute path of a runc-compatible OCI runtime, or "
-        "skiff for the built-in runtime");
+  f.add("container-runtime-endpoint", &o.container_runtime_socket, "SOCKET",
+        "run pods in the CRI runtime at this socket, such as "
+        "unix:///run/containerd/containerd.sock (default: the built-in runtime)");
   f.add("deleted-volume-retention", &o.deleted_volume_retention, "DURATION",
         "how long this node keeps the data of deleted local-path volumes for skiff undo; 0 removes "
         "it at once (default: --history on a server, 24h on an agent)");
@@ -274,6 +273,19 @@ Result<void> check_builtins(ServerOptions& o) {
   return {};
 }
 
+Result<void> check_runtime_endpoint(ServerOptions& o) {
+  constexpr std::string_view kScheme = "unix://";
+  std::string& socket = o.container_runtime_socket;
+  if (socket.empty()) return {};
+  if (socket.starts_with(kScheme)) socket.erase(0, kScheme.size());
+  if (!socket.starts_with('/'))
+    return bad_request("--container-runtime-endpoint: expected unix:///PATH or /PATH");
+  if (o.registries.empty()) return {};
+  return bad_request(
+      "--registries has no effect with --container-runtime-endpoint; configure registries in that "
+      "runtime");
+}
+
 Result<void> check_node(ServerOptions& o, std::span<const std::string_view> components) {
   o.deleted_volume_age = o.history_age > Duration::zero() ? o.history_age : 24h;
   if (!o.deleted_volume_retention.empty()) {
@@ -286,7 +298,7 @@ Result<void> check_node(ServerOptions& o, std::span<const std::string_view> comp
       return bad_request("--node-label " + label + ": expected KEY=VALUE");
   }
   SKIFF_CHECK(check_node_metadata(o));
-  SKIFF_CHECK(parse_runtime_handlers(o.runtime_handlers));
+  SKIFF_CHECK(check_runtime_endpoint(o));
   for (const std::string& taint : o.node_taints) {
     const bool effect = taint.ends_with(":NoSchedule") || taint.ends_with(":PreferNoSchedule") ||
                         taint.ends_with(":NoExecute");

@@ -23,7 +23,7 @@ import harness
 from harness import busybox_pod, check, wait_for
 from multinode import TestCluster, run
 from node_network import sh
-from private_host import HOME, PrivateHost, mount_hierarchy
+from private_host import HOME, Cpuset, PrivateHost, mount_hierarchy
 
 PROGRAMS = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else sys.exit(__doc__)).resolve()
 GUIDE = (harness.ROOT / "docs/guides/upstream-components.md").read_text()
@@ -61,29 +61,6 @@ def documented(start):
 
 def documented_command(program):
     return [PROGRAMS / program, *shlex.split(documented(program).replace("\\\n", ""))[1:]]
-
-
-class Cpuset:
-    """A cpuset cgroup for this process. The kubelet requires that controller, which PrivateHost leaves out in cgroup v1."""
-
-    def __init__(self):
-        self.own = re.search(r"^\d+:cpuset:(.*)", pathlib.Path("/proc/self/cgroup").read_text(), re.M)
-        if not self.own:
-            return
-        mount_hierarchy("cpuset", "/mnt")
-        self.parent = pathlib.Path(f"/proc/self/fd/{os.open('/mnt' + self.own[1], os.O_RDONLY)}")
-        sh("umount --lazy /mnt")  # the kubelet would use this mount
-        self.group = self.parent / f"skiff-e2e-host-{os.getpid()}"
-        self.group.mkdir()
-        for name in "cpuset.cpus", "cpuset.mems":
-            (self.group / name).write_text((self.parent / name).read_text())
-        (self.group / "cgroup.procs").write_text("0")
-
-    def remove(self):
-        if self.own:
-            (self.parent / "cgroup.procs").write_text("0")
-            for directory, _, _ in os.walk(self.group, topdown=False):
-                os.rmdir(directory)
 
 
 def run_node(files):

@@ -79,6 +79,9 @@ class Worker {
   Task<Result<void>> open_network(netlink::Ranges ranges);
   Task<Result<void>> make_kubelet(const membership::Identity& identity);
   Task<Result<void>> open_images();
+  Task<Result<void>> make_runtime();  // leaves runtime_ null if the host cannot run containers
+  bool uses_cri() const { return !options_.container_runtime_socket.empty(); }
+  runtime::ImageService& node_images() { return cri_images_ ? *cri_images_ : *images_; }
   void create_kubelet();
   void collect_problems();
   void make_test_pods(std::string image);
@@ -97,10 +100,12 @@ class Worker {
   std::unique_ptr<dns::Server> dns_;
   std::vector<FeatureController> feature_controllers_;
   std::unique_ptr<runtime::ImageStore> images_;
+  std::unique_ptr<runtime::ImageService> cri_images_;  // used in place of images_
   std::unique_ptr<runtime::Runtime> runtime_;
   std::unique_ptr<network::Network> network_;
   std::unique_ptr<network::ExtensibleNetwork> extensible_network_;  // in front of network_
   std::unique_ptr<network::CniNetwork> cni_;  // replaces the built-in network, routes and policies
+  std::unique_ptr<network::PodNetwork> cri_network_;  // a CRI runtime calls the plugins itself
   std::unique_ptr<network::RouteController> routes_;
   std::unique_ptr<network::PolicyController> policies_;
   std::unique_ptr<network::HostFirewall> firewall_;

@@ -26,7 +26,7 @@ inline constexpr std::size_t kMaxMessage = 4 << 20;
 // listener), timeout, not_acceptable (method not implemented), or else the closest match to the
 // gRPC status.
 Task<Result<std::string>> call(Env env, std::string socket, std::string method, std::string request,
-                               Duration timeout);
+                               Duration timeout, std::size_t max_response = kMaxMessage);
 
 // Request headers of a call over TCP.
 struct CallHeaders {

@@ -135,7 +135,7 @@ class Kubelet {
   // kubelet waits, and reports a long wait in the Node's status. Gets Services and Nodes from
   // `informers`, so construct before its start(). All references must outlive this object.
   Kubelet(Env env, client::Client& client, client::InformerFactory& informers,
-          runtime::Runtime& runtime, runtime::ImageStore& images, network::PodNetwork* network,
+          runtime::Runtime& runtime, runtime::ImageService& images, network::PodNetwork* network,
           Options options);
   ~Kubelet();
 

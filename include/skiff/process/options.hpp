@@ -74,12 +74,12 @@ struct ServerOptions {
   std::string default_registry = "docker.io";  // where short image names are pulled from; "": none
   std::string registries;      // a registries.yaml; "": that of /etc/skiff, if there is one
   std::string kubelet_config;  // a KubeletConfiguration, YAML
-  std::vector<std::string> node_labels;       // "KEY=VALUE"
-  std::vector<std::string> runtime_handlers;  // "NAME=PATH"
-  std::vector<std::string> node_taints;       // "KEY=VALUE:EFFECT"
-  std::string proxy_mode;                     // nftables, userspace, or "" to detect
-  std::string credential_providers;           // a CredentialProviderConfig, or a directory of them
-  std::string credential_provider_dir;        // directory of the plugin binaries
+  std::vector<std::string> node_labels;  // "KEY=VALUE"
+  std::string container_runtime_socket;  // of a CRI runtime; "": the built-in runtime
+  std::vector<std::string> node_taints;  // "KEY=VALUE:EFFECT"
+  std::string proxy_mode;                // nftables, userspace, or "" to detect
+  std::string credential_providers;      // a CredentialProviderConfig, or a directory of them
+  std::string credential_provider_dir;   // directory of the plugin binaries
   std::string log_level = "info";
   std::string config;
   bool cluster_init = false;

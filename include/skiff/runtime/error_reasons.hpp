@@ -7,6 +7,8 @@ namespace skiff::runtime {
 
 // create_container(): a Mount's sub_path escapes its volume, or cannot be opened or created.
 inline constexpr ErrorReason kInvalidSubPath{"InvalidSubPath"};
+// The CRI runtime did not answer, so nothing is known about the outcome.
+inline constexpr ErrorReason kRuntimeUnreachable{"RuntimeUnreachable"};
 // ImageStore::pull(): the node does not trust the registry's certificate, or the other way round.
 inline constexpr ErrorReason kRegistryCertificate{"RegistryCertificate"};
 

@@ -1,5 +1,4 @@
-// An executor turns an OCI bundle into a process. The built-in executor needs no other program; an
-// external OCI runtime can replace it per RuntimeClass.
+// An executor turns an OCI bundle into a process.
 //
 // An OciExecutor starts nothing itself: it compiles a bundle into a LaunchPlan, a list of steps
 // that the pod's shim carries out in the container's first process. So the shim stays small, and
@@ -67,7 +66,5 @@ class OciExecutor {
 };
 
 std::unique_ptr<OciExecutor> make_builtin_executor();
-// Returns an executor that runs bundles with `program`, the path of a runc-compatible runtime.
-std::unique_ptr<OciExecutor> make_external_executor(std::string program);
 
 }  // namespace skiff::runtime

@@ -212,10 +212,27 @@ enum class LayerCheck : std::uint8_t {
   content,   // also reads every file
 };
 
-class ImageStore {
+class ImageStore;
+
+// A node's images: the ImageStore, which documents the calls, or those of a CRI runtime.
+class ImageService {
+ public:
+  virtual ~ImageService() = default;
+  virtual Task<Result<Image>> resolve(std::string ref) = 0;
+  virtual Task<Result<std::vector<Image>>> list() = 0;
+  virtual Task<Result<Image>> pull(std::string ref, Keyring keyring = {},
+                                   LayerCheck check = LayerCheck::metadata) = 0;
+  virtual Task<Result<void>> remove(std::string ref) = 0;
+  virtual void set_in_use(std::function<bool(const std::string& image_id)> in_use) = 0;
+  virtual std::uint64_t used_bytes() const noexcept = 0;
+  // For what the CRI cannot do: imports, tags and sharing layers. Null with a CRI runtime.
+  virtual ImageStore* store() noexcept = 0;
+};
+
+class ImageStore final : public ImageService {
  public:
   ImageStore(Env env, ImageOptions options);
-  ~ImageStore();
+  ~ImageStore() override;
   ImageStore(const ImageStore&) = delete;
   ImageStore& operator=(const ImageStore&) = delete;
 
@@ -232,15 +249,15 @@ class ImageStore {
   // By name, "name@digest", image id or an unambiguous id prefix of at least 6 digits; not_found
   // when it is not here. A short name also finds a local image of that name from any registry's
   // "library/". Layer directories exist when this returns.
-  Task<Result<Image>> resolve(std::string ref);
-  Task<Result<std::vector<Image>>> list();
+  Task<Result<Image>> resolve(std::string ref) override;
+  Task<Result<std::vector<Image>>> list() override;
 
   // Fetches `ref` from its registry, even when a local image has that name. Pulls of the same
   // reference with the same credentials that overlap are one pull. Fetches damaged layers again,
   // and those that the node has only from other repositories and other owners' credentials: naming
   // a layer in a manifest does not prove access to it. Extends the image's access.
   Task<Result<Image>> pull(std::string ref, Keyring keyring = {},
-                           LayerCheck check = LayerCheck::metadata);
+                           LayerCheck check = LayerCheck::metadata) override;
   std::vector<PullProgress> pulls() const;
 
   void set_peers(PeerImageMirror peers);
@@ -262,11 +279,12 @@ class ImageStore {
   Task<Result<void>> tag(std::string ref, std::string new_name);
   // Untags an image. Removing the last name, or removing by ID, deletes the image and its unshared
   // layers. Fails with Code::conflict while `in_use` reports that a container uses it.
-  Task<Result<void>> remove(std::string ref);
-  void set_in_use(std::function<bool(const std::string& image_id)> in_use);
+  Task<Result<void>> remove(std::string ref) override;
+  void set_in_use(std::function<bool(const std::string& image_id)> in_use) override;
 
   // Bytes used by unpacked layers (the kubelet's image file system figure).
-  std::uint64_t used_bytes() const noexcept;
+  std::uint64_t used_bytes() const noexcept override;
+  ImageStore* store() noexcept override { return this; }
 
   struct State;  // private to this module
 

@@ -1,5 +1,6 @@
 // The container runtime interface used by the kubelet, modeled on the CRI (k8s.io/cri-api,
-// runtime.v1). For images, see images.hpp.
+// runtime.v1). For images, see images.hpp. remote.hpp implements it over the CRI; the following
+// describes the built-in runtime.
 //
 // A sandbox is a pod's network, IPC and UTS namespaces. They are held by a shim process (shim.hpp),
 // which is also the parent of the pod's containers, so these outlive skiff. A container is an OCI
@@ -78,7 +79,8 @@ struct SandboxConfig {
   static constexpr std::int64_t id_mapping_size = 65536;
   StringMap sysctls;  // "net.ipv4.ip_local_port_range" -> "1024 65000"
   std::int64_t shm_size_bytes = 64 << 20;
-  std::string runtime_handler;  // RuntimeClass handler; "" is the built-in executor
+  std::string runtime_handler;  // RuntimeClass handler; "" is the default
+  bool privileged = false;      // one of its containers is
 };
 
 enum class Propagation : std::uint8_t { none, host_to_container, bidirectional };
@@ -148,9 +150,8 @@ struct ContainerConfig {
   std::vector<std::pair<std::string, std::string>> env;
   std::vector<Mount> mounts;
   std::vector<Device> devices;
-  // CDI hooks, run on the node before the container starts: JSON with hookName, path, args, env and
-  // timeout. Hooks require an external OCI runtime.
-  std::vector<std::string> hooks;
+  // The names of CDI devices that have hooks, which only a CRI runtime can run.
+  std::vector<std::string> cdi_devices;
   // Relative to the sandbox's log_directory; "": the container's output is thrown away.
   std::string log_path;
   std::uint64_t log_max_bytes = 10 << 20;  // containerLogMaxSize
@@ -174,12 +175,14 @@ struct SandboxStatus {
   SandboxState state = SandboxState::not_ready;
   SandboxConfig config;
   WallTime created_at;
-  std::string netns_path;  // "" with the host's network
-  int shim_pid = 0;        // 0 when not ready
+  std::string netns_path;        // "" with the host's network
+  int shim_pid = 0;              // 0 when not ready
+  std::vector<std::string> ips;  // if the runtime has attached it to a network, as CRI runtimes do
 };
 
 struct ContainerStatus {
-  std::string id;  // 64 hex digits
+  std::string id;                      // 64 hex digits
+  std::string runtime_name = "skiff";  // as in RuntimeInfo
   std::string sandbox_id;
   ContainerState state = ContainerState::created;
   ContainerConfig config;
@@ -194,6 +197,7 @@ struct ContainerStatus {
   std::string log_path;              // absolute
   std::int64_t user = 0, group = 0;  // UID and GID of the process
   std::vector<std::int64_t> groups;  // supplemental
+  bool user_known = true;            // older CRI runtimes do not report the IDs
 };
 
 struct Usage : sys::CgroupStats {
@@ -225,7 +229,7 @@ struct RuntimeEvent {
     sandbox_started,
     sandbox_stopped,  // also: its shim died
     sandbox_removed,
-    resync,  // unread events were dropped; the reader must relist
+    resync,  // unread events were dropped, or info() has changed; the reader must relist
   };
   Type type = Type::resync;
   std::string sandbox_id;
@@ -269,8 +273,6 @@ class Stream {
   virtual void kill() = 0;
 };
 
-// In RuntimeOptions::handlers, stands for the built-in executor.
-inline constexpr const char* kBuiltinRuntime = "skiff";
 // Where `ip netns` and CNI tools look for network namespaces.
 inline constexpr const char* kStandardNetnsDirectory = "/var/run/netns";
 
@@ -278,9 +280,6 @@ struct RuntimeOptions {
   std::string state_dir;  // /run/skiff
   std::string data_dir;   // DATA_DIR/runtime
   std::string netns_dir;  // instances may share it; "": STATE_DIR/netns
-  // RuntimeClass handler -> absolute path of a runc-compatible program, or kBuiltinRuntime. Extends
-  // and overrides the well-known runtimes that are detected.
-  StringMap handlers;
   // argv of the shim up to and excluding its own arguments, e.g. {"skiff", "shim"}. The program is
   // always the running executable.
   std::vector<std::string> shim_command = {"skiff", "shim"};
@@ -293,13 +292,21 @@ struct RuntimeOptions {
   std::size_t exec_output_limit = 16 << 20;  // bytes of each stream exec_sync keeps
 };
 
+// A RuntimeClass handler and the optional features that it implements.
+struct Handler {
+  std::string name;  // "" is the default
+  bool recursive_read_only_mounts = false;
+  bool user_namespaces = false;
+};
+
 struct RuntimeInfo {
   std::string name = "skiff";
   std::string version;
-  std::string cgroup_driver = "cgroupfs";
   bool ready = false;
-  std::string message;                // the reason, if not ready
-  std::vector<std::string> handlers;  // RuntimeClass handlers: configured or detected
+  std::string message;            // the reason, if not ready
+  std::string network_message;    // why a CRI runtime cannot attach sandboxes; "" if it can
+  std::vector<Handler> handlers;  // older CRI runtimes list none
+  bool supplemental_groups_policy = true;
 };
 
 class Runtime {

@@ -9,6 +9,7 @@
 #include "check_security.hpp"
 #include "commands.hpp"
 #include "skiff/agent/check_firewall.hpp"
+#include "skiff/agent/node_runtime.hpp"
 #include "skiff/base/program.hpp"
 #include "skiff/cli/cluster_selector.hpp"
 #include "skiff/cli/flags.hpp"
@@ -148,6 +149,19 @@ api::Value check_container() {
   return out;
 }
 
+Task<void> ask_cri_runtime(Env env, std::string socket, Result<std::string>* out) {
+  *out = co_await runtime::check_remote_runtime(env, socket);
+}
+
+api::Value check_cri_runtime(const std::string& socket) {
+  Result<std::string> version = std::string();
+  run_standalone([&](Env env) { return ask_cri_runtime(env, socket, &version); });
+  return describe_finding({"CRI runtime", version.has_value(),
+                           version ? *version + " is ready; skiff status starts a container in it"
+                                   : version.error().message,
+                           "pods cannot start; see the log of that runtime"});
+}
+
 // `rootless` is the scope that a rootless cluster would get, or null for a node that runs as root.
 api::Value check_requirements(const std::string& data_dir,
                               const localcluster::DelegatedScope* rootless) {
@@ -170,7 +184,8 @@ api::Value check_requirements(const std::string& data_dir,
     }
     checks.push_back(std::move(one));
   }
-  checks.push_back(check_container());
+  const std::string cri_socket = rootless ? "" : agent::last_runtime_socket(data_dir);
+  checks.push_back(cri_socket.empty() ? check_container() : check_cri_runtime(cri_socket));
   return checks;
 }
 

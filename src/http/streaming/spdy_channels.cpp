@@ -1,6 +1,6 @@
 // Channels over SPDY, identified by stream ID.
 #include "skiff/base/mutex.hpp"
-#include "skiff/http/channels.hpp"
+#include "skiff/http/spdy_client.hpp"
 #include "streaming/spdy_frames.hpp"
 
 namespace skiff::http {
@@ -10,7 +10,7 @@ using spdy::Encoder;
 using spdy::Frame;
 using spdy::FrameType;
 
-class SpdyChannels final : public Channels {
+class SpdyChannels final : public SpdyClient {
  public:
   SpdyChannels(Env env, ByteStream* bytes) : bytes_(bytes), write_mutex_(env.executor) {}
 
@@ -47,6 +47,15 @@ class SpdyChannels final : public Channels {
 
   Task<Result<void>> finish(std::uint32_t stream) override {
     return send(Encoder::data_head(stream, 0, true), std::string());
+  }
+
+  Task<Result<std::uint32_t>> open(Headers headers) override {
+    const auto lock = co_await write_mutex_.lock();
+    const std::uint32_t stream = std::exchange(next_stream_, next_stream_ + 2);
+    Buffers out;
+    out.emplace_back(encoder_.syn_stream(stream, headers, false));
+    SKIFF_CO_CHECK(co_await bytes_->write(std::move(out)));
+    co_return stream;
   }
 
   Task<void> close() override {
@@ -92,6 +101,9 @@ class SpdyChannels final : public Channels {
       event.emplace();
       event->type = Event::Type::opened;
       event->headers = std::move(frame.headers);
+    } else if (frame.type == FrameType::syn_reply && frame.stream < next_stream_) {
+      event.emplace();
+      event->type = Event::Type::opened;
     } else if (frame.type == FrameType::rst_stream) {
       event.emplace();
       event->type = Event::Type::ended;
@@ -114,12 +126,17 @@ class SpdyChannels final : public Channels {
   std::string input_;
   std::size_t parsed_ = 0;  // offset into input_
   std::uint32_t last_stream_ = 0;
+  std::uint32_t next_stream_ = 1;  // for open()
   std::optional<std::uint32_t> ended_;
 };
 
 }  // namespace
 
 std::unique_ptr<Channels> spdy_channels(Env env, ByteStream* bytes) {
+  return std::make_unique<SpdyChannels>(env, bytes);
+}
+
+std::unique_ptr<SpdyClient> spdy_client(Env env, ByteStream* bytes) {
   return std::make_unique<SpdyChannels>(env, bytes);
 }
 

@@ -55,8 +55,10 @@ inline std::array<api::ListView<corev1::ContainerStatus>, 3> container_status_li
           status.ephemeral_container_statuses()};
 }
 
-// The containerID in a pod's status, for an ID of the runtime.
-inline std::string api_container_id(const std::string& id) { return "skiff://" + id; }
+// The runtime's ID in the containerID of a pod's status, which is "RUNTIME://ID".
+inline std::string runtime_container_id(const std::string& id) {
+  return id.substr(id.rfind('/') + 1);
+}
 
 // A static pod's UID is the hash of its manifest. UIDs from the API server are UUIDs, with dashes.
 inline constexpr std::size_t kStaticUidLength = 32;

@@ -20,12 +20,6 @@ bool contains_if(const List& list, Same same) {
 }
 
 void add_edits(const Value& edits, DeviceEdits& out) {
-  for (const Value& hook : edits["hooks"].items()) {
-    std::string text = api::to_json(hook);
-    if (!contains_if(out.hooks, [&](const auto& h) { return h == text; })) {
-      out.hooks.push_back(std::move(text));
-    }
-  }
   for (const Value& e : edits["env"].items()) {
     const std::string& text = e.as_string();
     const std::size_t equals = std::min(text.find('='), text.size());
@@ -58,7 +52,7 @@ void DeviceEdits::apply(runtime::ContainerConfig& config) const {
   config.env.insert(config.env.end(), env.begin(), env.end());
   config.mounts.insert(config.mounts.end(), mounts.begin(), mounts.end());
   config.devices.insert(config.devices.end(), devices.begin(), devices.end());
-  config.hooks.insert(config.hooks.end(), hooks.begin(), hooks.end());
+  config.cdi_devices.insert(config.cdi_devices.end(), cdi_devices.begin(), cdi_devices.end());
   for (const auto& [key, value] : annotations) config.annotations[key] = value;
   auto& all = config.security.supplemental_groups;
   all.insert(all.end(), groups.begin(), groups.end());
@@ -75,6 +69,10 @@ Result<void> add_cdi_device(const std::vector<Value>& documents, const std::stri
       if (d["name"].as_string() != device) continue;
       add_edits(document["containerEdits"], edits);
       add_edits(d["containerEdits"], edits);
+      const bool has_hooks =
+          !document["containerEdits"]["hooks"].empty() || !d["containerEdits"]["hooks"].empty();
+      if (has_hooks && std::ranges::count(edits.cdi_devices, name) == 0)
+        edits.cdi_devices.push_back(name);
       return {};
     }
   }

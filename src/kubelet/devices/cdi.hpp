@@ -18,8 +18,8 @@ struct DeviceEdits {
   std::vector<runtime::Mount> mounts;
   std::vector<runtime::Device> devices;
   std::map<std::string, std::string> annotations;
-  std::vector<std::int64_t> groups;  // supplemental
-  std::vector<std::string> hooks;    // as runtime::ContainerConfig has them
+  std::vector<std::int64_t> groups;      // supplemental
+  std::vector<std::string> cdi_devices;  // as in runtime::ContainerConfig
 
   void apply(runtime::ContainerConfig& config) const;
 };

@@ -63,7 +63,7 @@ PodStorageUsage measure_pod_storage(corev1::Pod pod, const std::string& director
 }  // namespace
 
 EvictionManager::EvictionManager(Env env, const Options& options, runtime::Runtime& runtime,
-                                 runtime::ImageStore& images, LocalVolumes& local_volumes,
+                                 runtime::ImageService& images, LocalVolumes& local_volumes,
                                  NodeReporter& node, PressureSet& pressures, Workers workers)
     : env_(env),
       options_(options),
@@ -112,7 +112,7 @@ Task<void> EvictionManager::synchronize() {
     signals = co_await read_signals();
   }
   if (over_high_threshold()) {
-    co_await images_.remove_compressed();
+    if (runtime::ImageStore* store = images_.store()) co_await store->remove_compressed();
     signals = co_await read_signals();
     if (over_high_threshold()) co_await collect_images(signals.disk);
     signals = co_await read_signals();

@@ -21,7 +21,7 @@ class EvictionManager {
   using Workers = std::function<std::vector<std::shared_ptr<PodWorker>>()>;
   // All references outlive this.
   EvictionManager(Env env, const Options& options, runtime::Runtime& runtime,
-                  runtime::ImageStore& images, LocalVolumes& local_volumes, NodeReporter& node,
+                  runtime::ImageService& images, LocalVolumes& local_volumes, NodeReporter& node,
                   PressureSet& pressures, Workers workers);
 
   // Fails if the options contain invalid thresholds.
@@ -47,7 +47,7 @@ class EvictionManager {
   Env env_;
   const Options& options_;
   runtime::Runtime& runtime_;
-  runtime::ImageStore& images_;
+  runtime::ImageService& images_;
   LocalVolumes& local_volumes_;
   NodeReporter& node_;
   PressureSet& pressures_;

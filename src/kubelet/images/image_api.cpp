@@ -60,13 +60,15 @@ bool is_image_path(std::string_view path) {
 
 bool is_layer_path(std::string_view path) { return path.starts_with(kLayers); }
 
-Task<void> send_layer(BlockingPool* blocking, runtime::ImageStore* images, http::Request request,
+Task<void> send_layer(BlockingPool* blocking, runtime::ImageService* images, http::Request request,
                       http::Exchange* exchange) {
   const std::string names = request.path.substr(kLayers.size());
   const std::size_t slash = std::min(names.find('/'), names.size());
   runtime::LayerDigests layer{names.substr(0, slash),
                               names.substr(std::min(slash + 1, names.size()))};
-  auto opening = images->open_compressed(std::move(layer), std::string(request.query.get("image")));
+  runtime::ImageStore* store = images->store();
+  if (store == nullptr) co_return exchange->respond(http::Response::text(404, "no such layer\n"));
+  auto opening = store->open_compressed(std::move(layer), std::string(request.query.get("image")));
   const auto opened = co_await std::move(opening);
   if (!opened) {
     exchange->respond(http::Response::text(404, opened.error().message + "\n"));
@@ -94,19 +96,25 @@ Task<void> send_layer(BlockingPool* blocking, runtime::ImageStore* images, http:
   }
 }
 
-Task<http::Response> handle_images(runtime::ImageStore* images, http::Request request) {
+Task<http::Response> handle_images(runtime::ImageService* images, http::Request request) {
   const std::string ref(request.query.get("ref"));
   Result<std::vector<runtime::Image>> result = std::vector<runtime::Image>();
+  runtime::ImageStore* store = images->store();
   if (request.method == http::Method::get && request.path == "/images") {
     result = co_await images->list();
   } else if (request.method == http::Method::get && request.path == "/images/pulls") {
-    co_return to_response(images->pulls());
+    co_return to_response(store != nullptr ? store->pulls() : std::vector<runtime::PullProgress>());
   } else if (request.method != http::Method::post) {
     co_return http::Response::text(405, "method not allowed\n");
+  } else if (store == nullptr &&
+             (request.path == "/images/import" || request.path == "/images/tag")) {
+    result = bad_request(
+        "this node uses a CRI runtime, and the CRI cannot import or tag images; for containerd, "
+        "use ctr --namespace k8s.io images");
   } else if (request.path == "/images/import") {
     const std::string path(request.query.get("path"));
     const std::string name(request.query.get("name"));
-    result = co_await images->import_archive(path, name);
+    result = co_await store->import_archive(path, name);
   } else if (request.path == "/images/pull") {
     Result<runtime::Image> image = co_await images->pull(ref, {}, runtime::LayerCheck::content);
     if (image) {
@@ -119,7 +127,7 @@ Task<http::Response> handle_images(runtime::ImageStore* images, http::Request re
     const std::string to(request.query.get("to"));
     Result<void> done;
     if (tag) {
-      done = co_await images->tag(ref, to);
+      done = co_await store->tag(ref, to);
     } else {
       done = co_await images->remove(ref);
     }

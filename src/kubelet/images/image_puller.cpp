@@ -34,7 +34,7 @@ wellknown::PullFailure cause_of_failed_pull(const Error& error, bool has_usable_
 
 }  // namespace
 
-ImagePuller::ImagePuller(Env env, client::Client& client, runtime::ImageStore& images,
+ImagePuller::ImagePuller(Env env, client::Client& client, runtime::ImageService& images,
                          ObjectCache& objects, client::EventRecorder& events,
                          const Options& options)
     : env_(env),

@@ -31,7 +31,7 @@ struct PullOutcome {
 class ImagePuller {
  public:
   // All references outlive this.
-  ImagePuller(Env env, client::Client& client, runtime::ImageStore& images, ObjectCache& objects,
+  ImagePuller(Env env, client::Client& client, runtime::ImageService& images, ObjectCache& objects,
               client::EventRecorder& events, const Options& options);
 
   Task<PullOutcome> ensure(PodPtr pod, std::string container);
@@ -40,6 +40,7 @@ class ImagePuller {
   // Whether ensure() would have to fetch the image (or is waiting to).
   Task<bool> would_pull(PodPtr pod, std::string container);
   Task<Result<runtime::Image>> find_local(std::string id) { return images_.resolve(std::move(id)); }
+  bool has_layer_directories() const { return images_.store() != nullptr; }
   void forget(const std::string& pod_uid);
 
  private:
@@ -68,7 +69,7 @@ class ImagePuller {
   Task<PullOutcome> pull(PodPtr pod, PullRequest request);
 
   Env env_;
-  runtime::ImageStore& images_;
+  runtime::ImageService& images_;
   ObjectCache& objects_;
   client::EventRecorder& events_;
   std::string default_registry_;

@@ -110,7 +110,7 @@ MachineInfo read_machine(const std::string& data_dir) {
 }
 
 NodeReporter::NodeReporter(Env env, client::Client& client, runtime::Runtime& runtime,
-                           runtime::ImageStore& images, const Options& options)
+                           runtime::ImageService& images, const Options& options)
     : env_(env),
       nodes_(client),
       leases_(client),
@@ -208,13 +208,13 @@ void NodeReporter::add_node_info(StatusEditor status) const {
       .set_kube_proxy_version("")
       .set_operating_system("linux")
       .set_architecture(machine_.architecture);
-  status.features().set_supplemental_groups_policy(true);
-  for (const char* name : {"", "skiff"}) {
-    const auto features = status.runtime_handlers().add().set_name(name).features();
-    features.set_recursive_read_only_mounts(sys::supports_recursive_read_only());
-    features.set_user_namespaces(sys::supports_idmapped_mounts());
+  status.features().set_supplemental_groups_policy(info.supplemental_groups_policy);
+  status.runtime_handlers().reset();
+  for (const runtime::Handler& handler : info.handlers) {
+    const auto features = status.runtime_handlers().add().set_name(handler.name).features();
+    features.set_recursive_read_only_mounts(handler.recursive_read_only_mounts);
+    features.set_user_namespaces(handler.user_namespaces);
   }
-  for (const std::string& name : info.handlers) status.runtime_handlers().add().set_name(name);
 }
 
 Task<Document<corev1::NodeStatus>> NodeReporter::make_status(corev1::NodeStatus before) {

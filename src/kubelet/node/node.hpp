@@ -34,7 +34,7 @@ Document<corev1::Taint> parse_taint(const std::string& text);
 class NodeReporter {
  public:
   NodeReporter(Env env, client::Client& client, runtime::Runtime& runtime,
-               runtime::ImageStore& images, const Options& options);
+               runtime::ImageService& images, const Options& options);
 
   // Creates or updates the Node, retrying until it succeeds. Omits conditions while the network is
   // not ready; call report() next.
@@ -73,7 +73,7 @@ class NodeReporter {
   client::Resource<corev1::Node> nodes_;
   client::Resource<api::coordinationv1::Lease> leases_;
   runtime::Runtime& runtime_;
-  runtime::ImageStore& images_;
+  runtime::ImageService& images_;
   const Options& options_;
   const api::NamespacedName key_{"", options_.node_name};
   Mutex status_mutex_{env_.executor};  // an older status must not overwrite a newer one

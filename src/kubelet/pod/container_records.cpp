@@ -51,7 +51,7 @@ std::string reported_message(corev1::Pod pod, const std::string& id) {
   for (const auto list : container_status_lists(pod.status())) {
     for (const auto status : list) {
       for (const auto state : {status.state().terminated(), status.last_state().terminated()}) {
-        if (state.container_id() == api_container_id(id)) return state.message();
+        if (runtime_container_id(state.container_id()) == id) return state.message();
       }
     }
   }

@@ -139,6 +139,10 @@ Task<std::optional<PullError>> ContainerStarter::mount_image_volumes(std::string
   for (const auto mount : find_container(*pod, name).volume_mounts()) {
     const std::string& volume = mount.name();
     if (!find_named(pod->spec().volumes(), volume).has_image()) continue;
+    if (!ctx_.puller.has_layer_directories()) {
+      co_return PullError{kCreateError, "image volumes require the built-in container runtime",
+                          TimePoint::max()};
+    }
     Task<PullOutcome> pulling = ctx_.puller.ensure_volume(pod, name, volume);
     const auto outcome = co_await race_for(std::move(pulling), pod_.wait_stopping());
     if (!outcome) co_return PullError{"ContainerCreating", "", TimePoint::max()};

@@ -85,13 +85,13 @@ void PodSandbox::set_address(const network::PodAddress& address) {
   second_ip_ = address.second ? address.second->to_string() : "";
 }
 
-// Returns the handler of the pod's RuntimeClass; "" is the built-in runtime.
+// Returns the handler of the pod's RuntimeClass; "" is the default.
 Task<Result<std::string>> PodSandbox::runtime_handler() {
   const api::NamespacedName key{"", pod_->spec().runtime_class_name()};
   if (key.name.empty()) co_return std::string();
   const client::Resource<api::nodev1::RuntimeClass> classes(ctx_.client);
   SKIFF_CO_TRY(const auto found, co_await classes.get(key));
-  co_return found->handler() == "skiff" ? std::string() : found->handler();
+  co_return found->handler();
 }
 
 Task<Result<runtime::SandboxConfig>> PodSandbox::make_config() {

@@ -14,6 +14,8 @@ using runtime::ContainerState;
 using runtime::ContainerStatus;
 using StatusList = api::ListView<corev1::ContainerStatus>;
 
+std::string api_container_id(const ContainerStatus& s) { return s.runtime_name + "://" + s.id; }
+
 // Turns empty strings into nulls, which remove their fields when the patch is applied.
 void make_empty_fields_null(api::StructEditor patch) {
   for (api::Member& field : patch.json().mutable_members()) {
@@ -33,7 +35,7 @@ void set_terminated(api::Editor<corev1::ContainerState> state, const ContainerSt
           .set_message(api::omit_empty(has_message ? message->second : s.message))
           .set_started_at(s.started_at ? format_time(*s.started_at) : "")
           .set_finished_at(s.finished_at ? format_time(*s.finished_at) : "")
-          .set_container_id(api_container_id(s.id)));
+          .set_container_id(api_container_id(s)));
 }
 
 // `s` is null if the container has not been created.
@@ -114,9 +116,9 @@ void set_container_status(api::Editor<corev1::ContainerStatus> out, corev1::Pod 
       .set_restart_count(restarts != in.restarts.end() ? restarts->second : 0)
       .set_image(container.image())
       .set_image_id(s != nullptr ? s->config.image_id : "");
-  if (s != nullptr) out.set_container_id(api_container_id(s->id));
+  if (s != nullptr) out.set_container_id(api_container_id(*s));
   if (!ephemeral) out.set_started(running && (health == nullptr || health->started));
-  if (running) set_user(out, *s);
+  if (running && s->user_known) set_user(out, *s);
   set_resources(out, container, running, in);
   if (const auto devices = in.device_health.find(name); devices != in.device_health.end()) {
     out.set_allocated_resources_status(devices->second);
@@ -297,7 +299,8 @@ std::vector<ContainerStatus> reported_instances(corev1::ContainerStatus reported
     const std::string& id =
         state.container_id().empty() ? reported.container_id() : state.container_id();
     ContainerStatus& s = out.emplace_back();
-    s.id = id.substr(id.rfind('/') + 1);
+    s.id = runtime_container_id(id);
+    if (s.id != id) s.runtime_name = id.substr(0, id.find(':'));
     s.config.name = reported.name();
     s.config.attempt = static_cast<std::uint32_t>(attempt--);
     s.config.image = reported.image();

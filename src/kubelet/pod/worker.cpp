@@ -42,11 +42,10 @@ void add_device_health(const Context& ctx, const PodPtr& pod, StatusInput& input
 
 // The pod's status of this instance; not set if it has none.
 corev1::ContainerStatus reported_status(corev1::Pod pod, const std::string& id) {
-  const std::string api_id = api_container_id(id);
   for (const auto list :
        {pod.status().container_statuses(), pod.status().init_container_statuses()}) {
     for (const auto status : list) {
-      if (status.container_id() == api_id) return status;
+      if (runtime_container_id(status.container_id()) == id) return status;
     }
   }
   return api::absent<corev1::ContainerStatus>();

@@ -5,6 +5,7 @@
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/http/redirect.hpp"
+#include "skiff/runtime/error_reasons.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -91,6 +92,11 @@ Task<void> Prober::run(WatchedPtr w, ProbeType type) {
   while (!w->forgotten) {
     const Result<void> result = co_await probe_once(&target, probe);
     if (w->forgotten) break;
+    // As upstream: a probe that could not be run says nothing about the container.
+    if (!result && result.error().reason == runtime::kRuntimeUnreachable) {
+      co_await env_.clock->sleep_for(period);
+      continue;
+    }
     const Duration delay = early && !result ? early_delays.next() : period;
     early = delay < period;
     if (!early) ++counts_[{target.container.name(), name_of(type), result.has_value()}];

@@ -76,7 +76,7 @@ Result<LogOptions> parse_log_options(const http::Query& query, WallTime now) {
 }
 
 NodeApi::NodeApi(Env env, client::Client& client, const Options& options, runtime::Runtime& runtime,
-                 runtime::ImageStore& images, VolumeManager& volumes, FindWorker find,
+                 runtime::ImageService& images, VolumeManager& volumes, FindWorker find,
                  ListPods list)
     : env_(env),
       options_(options),

@@ -20,7 +20,7 @@ class NodeApi final : public http::Handler {
   using FindWorker = std::function<PodWorker*(const std::string& ns, const std::string& name)>;
   using ListPods = std::function<std::vector<PodPtr>()>;
   NodeApi(Env env, client::Client& client, const Options& options, runtime::Runtime& runtime,
-          runtime::ImageStore& images, VolumeManager& volumes, FindWorker find, ListPods list);
+          runtime::ImageService& images, VolumeManager& volumes, FindWorker find, ListPods list);
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
   http::Authentication authenticate(const http::Request& header) override {
@@ -42,7 +42,7 @@ class NodeApi final : public http::Handler {
   const Options& options_;
   KubeletAuth auth_;
   runtime::Runtime& runtime_;
-  runtime::ImageStore& images_;
+  runtime::ImageService& images_;
   FindWorker find_;
   ListPods list_;
   StatsProvider stats_;

@@ -120,6 +120,9 @@ Result<runtime::SandboxConfig> sandbox_config(corev1::Pod pod, const Options& op
                      " characters requested)");
     }
   }
+  for (const auto list : {spec.init_containers(), spec.containers()}) {
+    for (const auto container : list) c.privileged |= container.security_context().privileged();
+  }
   c.user_namespace = spec.has_host_users() && !spec.host_users();
   c.log_directory = options.log_dir + "/" + log_directory_name(pod);
   c.qos_class = qos_class_of(pod);

@@ -54,7 +54,7 @@ Value network_stats(const std::vector<InterfaceUsage>& interfaces, const std::st
 }  // namespace
 
 StatsProvider::StatsProvider(Env env, const Options& options, runtime::Runtime& runtime,
-                             runtime::ImageStore& images, VolumeManager& volumes, ListPods pods)
+                             runtime::ImageService& images, VolumeManager& volumes, ListPods pods)
     : env_(env),
       options_(options),
       runtime_(runtime),

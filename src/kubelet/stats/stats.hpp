@@ -20,7 +20,7 @@ class StatsProvider {
   using ListPods = std::function<std::vector<PodPtr>()>;
   // All references outlive this.
   StatsProvider(Env env, const Options& options, runtime::Runtime& runtime,
-                runtime::ImageStore& images, VolumeManager& volumes, ListPods pods);
+                runtime::ImageService& images, VolumeManager& volumes, ListPods pods);
 
   // `only_cpu_and_memory`: without file systems, which take longer to measure.
   Task<Value> summary(bool only_cpu_and_memory);
@@ -55,7 +55,7 @@ class StatsProvider {
   Env env_;
   const Options& options_;
   runtime::Runtime& runtime_;
-  runtime::ImageStore& images_;
+  runtime::ImageService& images_;
   VolumeManager& volumes_;
   ListPods pods_;
   WallTime started_at_;

@@ -121,6 +121,7 @@ void visit_sandbox(Visit&& f, C& c) {
   f("sysctls", c.sysctls);
   f("shmSize", c.shm_size_bytes);
   f("runtimeHandler", c.runtime_handler);
+  f("privileged", c.privileged);
 }
 
 template <class Visit, class I>
@@ -155,7 +156,6 @@ void visit_container(Visit&& f, C& c) {
   f("tty", c.tty);
   f("stopSignal", c.stop_signal);
   f("processTarget", c.target_container_id);
-  f("hooks", c.hooks);
   f("rlimits", c.rlimits);
 }
 

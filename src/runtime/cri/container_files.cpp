@@ -56,8 +56,7 @@ Result<Value> seccomp_section(const ContainerContext& s) {
   return seccomp_to_json(profile);
 }
 
-// A link would move the kernel file system away from its masks (CVE-2023-27561). This is checked
-// here so that it also holds for external runtimes.
+// A link would move the kernel file system away from its masks (CVE-2023-27561).
 Result<void> check_kernel_directories(const std::vector<std::string>& layers) {
   MergedView image(layers);
   for (const char* path : kernel_directories) {
@@ -180,20 +179,6 @@ std::string pod_hostname(const ContainerContext& s) {
   return name;
 }
 
-// The container's cgroup relative to the root of its hierarchy, as OCI runtimes expect.
-std::string cgroup_path(const LaunchContext& context) {
-  if (context.cgroup_directories.empty() || context.cgroup_mounts.empty()) return "";
-  const std::string& directory = context.cgroup_directories.front().second;
-  const std::string& mount = context.cgroup_mounts.front().second;
-  return directory.starts_with(mount) ? directory.substr(mount.size()) : directory;
-}
-
-Result<void> finalize_mounts(const ContainerContext& s, std::vector<Mount>& mounts) {
-  // The built-in runtime checks each target by its descriptor when it mounts there.
-  if (s.sandbox.runtime_handler.empty()) return resolve_targets(s.config.rootfs.lower_dirs, mounts);
-  return resolve_and_check_targets(s.config.rootfs.lower_dirs, mounts);
-}
-
 Result<PreparedContainer> set_up_container(const ContainerContext& s, const HostPaths& paths,
                                            const std::string& dir) {
   OciInputs in;
@@ -219,7 +204,7 @@ Result<PreparedContainer> set_up_container(const ContainerContext& s, const Host
   context.canonical_sources = paths.canonical_sources;
   in.mounts = paths.mounts;
   SKIFF_TRY(in.anonymous_volumes, make_anonymous_volumes(s, in.mounts));
-  in.finalize_mounts = [&](std::vector<Mount>& all) { return finalize_mounts(s, all); };
+  in.finalize_mounts = [&](std::vector<Mount>& all) { return resolve_targets(layers, all); };
   in.devices = paths.devices;
   SKIFF_TRY(in.seccomp, seccomp_section(s));
   SKIFF_TRY(in.apparmor,
@@ -227,11 +212,6 @@ Result<PreparedContainer> set_up_container(const ContainerContext& s, const Host
   SKIFF_TRY(in.selinux, sys::selinux_labels(s.config.security.selinux, s.sandbox.uid));
   context.root.label = in.selinux.files;
   SKIFF_TRY(Value config, make_oci_config(in));
-  if (!s.sandbox.runtime_handler.empty()) {
-    // An external reader of the bundle must be able to find the root and the cgroup.
-    config.member("root").set("path", context.root.path);
-    config.member("linux").set("cgroupsPath", cgroup_path(context));
-  }
 
   SKIFF_CHECK(make_directories(dir, 0711));
   if (!s.config.log_path.empty()) {

@@ -87,13 +87,6 @@ std::vector<ContainerStatus> RuntimeImpl::list_containers() const {
   return out;
 }
 
-OciExecutor* RuntimeImpl::executor_for(const std::string& handler) const {
-  if (handler.empty()) return executor_.get();
-  auto& executor = external_[handler];
-  if (!executor) executor = make_external_executor(find_handler(options_.handlers, handler));
-  return executor.get();
-}
-
 StateUsage RuntimeImpl::state_usage(const SandboxConfig& pod) const {
   StateUsage usage;
   for (const auto& [id, container] : containers_) {
@@ -122,10 +115,7 @@ ContainerContext RuntimeImpl::container_context(const SandboxRecord& sandbox,
   const auto target = containers_.find(c.status.config.target_container_id);
   if (target != containers_.end()) start.target_pid = target->second->status.pid;
   start.cgroups = cgroups_.get();
-  std::string& handler = start.sandbox.runtime_handler;
-  if (!start.config.hooks.empty() && handler.empty())
-    handler = runtime_for_hooks(options_.handlers);
-  start.executor = executor_for(handler);
+  start.executor = executor_.get();
   return start;
 }
 
@@ -161,16 +151,10 @@ Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_i
   if (sandbox->status.state != SandboxState::ready) {
     co_return Error{Code::conflict, "sandbox \"" + sandbox_id + "\" is not ready"};
   }
-  if (!config.target_container_id.empty() && !sandbox->status.config.runtime_handler.empty()) {
-    co_return Error{
-        Code::invalid,
-        "the pod's RuntimeClass does not support sharing a PID namespace between containers"};
-  }
-  if (!config.hooks.empty() && sandbox->status.config.runtime_handler.empty() &&
-      (runtime_for_hooks(options_.handlers).empty() || sandbox->status.config.user_namespace)) {
-    co_return Error{Code::invalid,
-                    "the container's CDI devices use hooks, which require crun or runc on the node "
-                    "and are incompatible with hostUsers: false"};
+  if (!config.cdi_devices.empty()) {
+    co_return invalid("the CDI device " + config.cdi_devices.front() +
+                      " has hooks, which the built-in runtime does not run; use a CRI runtime "
+                      "(--container-runtime-endpoint)");
   }
   if (const auto target = containers_.find(config.target_container_id);
       !config.target_container_id.empty() &&
@@ -288,8 +272,8 @@ void RuntimeImpl::finish_exit(const SandboxPtr& sandbox, const ContainerPtr& con
   const ContainerStatus& status = container->status;
   emit_event(RuntimeEvent::Type::container_exited, *sandbox, status.id);
   const SandboxConfig& config = sandbox->status.config;
-  if (config.host_pid || config.share_process_namespace || !config.runtime_handler.empty() ||
-      !status.config.hooks.empty() || !status.config.target_container_id.empty()) {
+  if (config.host_pid || config.share_process_namespace ||
+      !status.config.target_container_id.empty()) {
     // The container had no PID namespace of its own, so kill its remaining processes.
     tasks_.spawn("kill leftovers", kill_remaining(sandbox, status.id));
   }

@@ -43,43 +43,27 @@ std::string container_cgroup(const SandboxConfig& config, const std::string& con
   return pod_cgroup(config) + "/" + container_id;
 }
 
-namespace {
-
-// Found by their names. An allowlist, so that a RuntimeClass cannot run an arbitrary program.
-constexpr const char* kDetectedHandlers[] = {"crun", "runc"};
-
-}  // namespace
-
-std::string find_handler(const StringMap& configured, const std::string& handler) {
-  if (const auto it = configured.find(handler); it != configured.end()) {
-    const bool usable = it->second == kBuiltinRuntime || ::access(it->second.c_str(), X_OK) == 0;
-    return usable ? it->second : "";
+Result<void> set_qos_shares(sys::Cgroups& cgroups, std::uint64_t burstable) {
+  constexpr std::uint64_t kMinShares = 2, kMaxShares = 262'144;
+  sys::CgroupLimits limits;
+  limits.huge_pages = sys::huge_pages(sys::real_system());  // all of them
+  for (const std::string qos : {"burstable", "besteffort"}) {
+    limits.cpu_shares = std::clamp(qos == "burstable" ? burstable : 0, kMinShares, kMaxShares);
+    SKIFF_CHECK(cgroups.create(qos_cgroup(qos)));
+    SKIFF_CHECK(cgroups.set_limits(qos_cgroup(qos), limits));
   }
-  constexpr const char* directories[] = {"/usr/local/sbin/", "/usr/local/bin/", "/usr/sbin/",
-                                         "/usr/bin/",        "/sbin/",          "/bin/"};
-  if (std::ranges::count(kDetectedHandlers, handler) == 0) return "";
-  for (const char* directory : directories) {
-    const std::string path = directory + handler;
-    if (::access(path.c_str(), X_OK) == 0) return path;
-  }
-  return "";
+  return {};
 }
 
-std::vector<std::string> installed_handlers(const StringMap& configured) {
-  StringMap all = configured;
-  for (const char* name : kDetectedHandlers) all.emplace(name, "");
-  std::vector<std::string> out;
-  for (const auto& [name, program] : all) {
-    if (!find_handler(configured, name).empty()) out.push_back(name);
-  }
-  return out;
-}
-
-std::string runtime_for_hooks(const StringMap& configured) {
-  for (const char* name : kDetectedHandlers) {
-    if (find_handler(configured, name).starts_with('/')) return name;
-  }
-  return "";
+Result<void> resize_pod_cgroup(sys::Cgroups& cgroups, const SandboxConfig& config,
+                               const std::vector<std::string>& exited, const Resources& resources) {
+  // cgroup v1 rejects a CPU quota below that of any child cgroup, even an empty one.
+  Resources cpu;
+  cpu.cpu_quota_us = resources.cpu_quota_us;
+  cpu.cpu_period_us = resources.cpu_period_us;
+  for (const std::string& id : exited)
+    (void)cgroups.set_limits(container_cgroup(config, id), cgroup_limits(cpu));
+  return cgroups.set_limits(pod_cgroup(config), cgroup_limits(resources));
 }
 
 Result<void> write_text(const std::string& path, std::string_view text) {

@@ -51,12 +51,12 @@ std::string qos_cgroup(const std::string& qos_class);
 std::string pod_cgroup(const SandboxConfig& config);
 std::string container_cgroup(const SandboxConfig& config, const std::string& container_id);
 
-// The program of a RuntimeClass handler: the one in `configured` (RuntimeOptions::handlers), or a
-// well-known OCI runtime of that name, where programs are installed. "" when there is none.
-std::string find_handler(const StringMap& configured, const std::string& handler);
-std::vector<std::string> installed_handlers(const StringMap& configured);
-// The first that runs OCI hooks; "" when there is none.
-std::string runtime_for_hooks(const StringMap& configured);
+// Guaranteed pods are siblings of the other classes' cgroups. As upstream, the burstable class gets
+// the sum of its pods' CPU requests, and the best-effort class the minimum.
+Result<void> set_qos_shares(sys::Cgroups& cgroups, std::uint64_t burstable);
+// Sets the limits of the pod's cgroup. `exited` are the IDs of its containers that have exited.
+Result<void> resize_pod_cgroup(sys::Cgroups& cgroups, const SandboxConfig& config,
+                               const std::vector<std::string>& exited, const Resources& resources);
 
 // Writes atomically but without fsync, since this state does not survive a reboot.
 Result<void> write_text(const std::string& path, std::string_view text);

@@ -138,7 +138,6 @@ class RuntimeImpl final : public Runtime {
   Result<ContainerPtr> find_container(const std::string& id) const;
   StateUsage state_usage(const SandboxConfig& pod) const;
   ContainerContext container_context(const SandboxRecord& sandbox, const ContainerRecord& c) const;
-  OciExecutor* executor_for(const std::string& handler) const;
   std::vector<std::string> containers_of(const std::string& sandbox_id) const;
   std::string new_id();
   // Returns the first host ID of an unused range, and reserves it while the sandbox is created.
@@ -151,8 +150,6 @@ class RuntimeImpl final : public Runtime {
   Layout layout_;
   std::shared_ptr<sys::Cgroups> cgroups_;
   std::unique_ptr<OciExecutor> executor_;
-  // Executors for sandboxes with a runtime_handler, by handler. Created on first use.
-  mutable std::map<std::string, std::unique_ptr<OciExecutor>> external_;
   bool overlay_ = true;
   bool recovered_ = false;
   std::map<std::string, SandboxPtr> sandboxes_;
@@ -161,7 +158,7 @@ class RuntimeImpl final : public Runtime {
   Channel<RuntimeEvent> events_;
   bool events_lost_ = false;
   Mutex qos_mutex_;
-  std::uint64_t burstable_shares_ = 0;  // as last written
+  std::optional<std::uint64_t> burstable_shares_;  // as last written
   // For work that touches volumes, waits for processes to exit, or walks what a container wrote.
   IsolatedCalls isolated_{env_};
   Signal closed_{env_.executor};

@@ -10,6 +10,7 @@
 #include "skiff/base/fnv.hpp"
 #include "skiff/base/scope_exit.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/linux/kernel.hpp"
 #include "skiff/linux/system.hpp"
 #include "skiff/linux/users.hpp"
 #include "skiff/runtime/cgroup_name.hpp"
@@ -22,7 +23,7 @@ using protocol::Message;
 using protocol::Tag;
 using protocol::Type;
 
-Result<void> validate_sandbox_config(const SandboxConfig& config, const StringMap& handlers) {
+Result<void> validate_sandbox_config(const SandboxConfig& config) {
   auto is_file_name = [](const std::string& s) {
     return !s.empty() && s.find('/') == std::string::npos && s != "." && s != "..";
   };
@@ -31,13 +32,10 @@ Result<void> validate_sandbox_config(const SandboxConfig& config, const StringMa
       std::end(qos_classes)) {
     return Error{Code::invalid, "sandbox: unknown QoS class \"" + config.qos_class + "\""};
   }
-  if (!config.runtime_handler.empty() && find_handler(handlers, config.runtime_handler).empty()) {
+  if (!config.runtime_handler.empty() && config.runtime_handler != "skiff") {
     return Error{Code::not_found, "no runtime for \"" + config.runtime_handler +
-                                      "\" is configured; install it, or name its program with "
-                                      "--runtime-handler"};
-  }
-  if (config.user_namespace && !config.runtime_handler.empty()) {
-    return Error{Code::invalid, "hostUsers: false is only supported by the skiff runtime handler"};
+                                      "\" is configured; handlers other than skiff need a CRI "
+                                      "runtime (--container-runtime-endpoint)"};
   }
   for (const auto& [name, value] : config.sysctls) {
     // Dots and slashes are swapped in the path, so "//" would become "..".
@@ -123,7 +121,10 @@ RuntimeInfo RuntimeImpl::info() const {
   RuntimeInfo info;
   info.ready = recovered_;
   if (!recovered_) info.message = "the runtime is still recovering container state";
-  info.handlers = installed_handlers(options_.handlers);
+  for (const char* name : {"", "skiff"}) {
+    info.handlers.push_back(
+        {name, sys::supports_recursive_read_only(), sys::supports_idmapped_mounts()});
+  }
   return info;
 }
 
@@ -192,10 +193,7 @@ std::int64_t RuntimeImpl::allocate_id_range() {
 }
 
 Task<Result<std::string>> RuntimeImpl::do_run_sandbox(SandboxConfig config) {
-  if (find_handler(options_.handlers, config.runtime_handler) == kBuiltinRuntime) {
-    config.runtime_handler.clear();
-  }
-  SKIFF_CO_CHECK(validate_sandbox_config(config, options_.handlers));
+  SKIFF_CO_CHECK(validate_sandbox_config(config));
   config.host_id_base = config.user_namespace ? allocate_id_range() : 0;
   const ScopeExit release_range([this, base = config.host_id_base] { id_ranges_.erase(base); });
   SandboxContext start;
@@ -325,10 +323,7 @@ Task<Result<void>> RuntimeImpl::do_stop_sandbox(SandboxPtr sandbox) {
   co_return Result<void>();
 }
 
-// Guaranteed pods are siblings of the other classes' cgroups. As upstream, those get the sum of
-// their pods' CPU requests, or the minimum.
 Task<void> RuntimeImpl::update_qos_shares() {
-  constexpr std::uint64_t kMinShares = 2, kMaxShares = 262'144;
   const auto lock = co_await qos_mutex_.lock();
   std::uint64_t burstable = 0;
   for (const auto& [id, sandbox] : sandboxes_) {
@@ -337,18 +332,8 @@ Task<void> RuntimeImpl::update_qos_shares() {
       burstable += s.config.resources.cpu_shares;
     }
   }
-  burstable = std::clamp(burstable, kMinShares, kMaxShares);
   if (burstable == burstable_shares_) co_return;
-  auto work = [burstable, cgroups = cgroups_.get()]() -> Result<void> {
-    sys::CgroupLimits limits;
-    limits.huge_pages = sys::huge_pages(sys::real_system());  // all of them
-    for (const std::string qos : {"burstable", "besteffort"}) {
-      limits.cpu_shares = qos == "burstable" ? burstable : std::uint64_t{kMinShares};
-      SKIFF_CHECK(cgroups->create(qos_cgroup(qos)));
-      SKIFF_CHECK(cgroups->set_limits(qos_cgroup(qos), limits));
-    }
-    return {};
-  };
+  auto work = [burstable, cgroups = cgroups_.get()] { return set_qos_shares(*cgroups, burstable); };
   const Result<void> set = co_await env_.blocking->run(work);
   if (set) {
     burstable_shares_ = burstable;
@@ -387,20 +372,12 @@ Task<Result<void>> RuntimeImpl::update_sandbox_resources(std::string id, Resourc
   if (!found) co_return found.error();
   SandboxPtr sandbox = *found;
   const auto lock = co_await sandbox->mutex.lock();
-  std::vector<std::string> exited_cgroups;
-  for (const std::string& c : containers_of(id)) {
-    if (containers_.at(c)->status.state == ContainerState::exited)
-      exited_cgroups.push_back(container_cgroup(sandbox->status.config, c));
-  }
-  auto work = [group = pod_cgroup(sandbox->status.config), exited_cgroups, resources,
-               cgroups = cgroups_.get()] {
-    // cgroup v1 rejects a CPU quota below that of any child cgroup, even an empty one.
-    Resources cpu;
-    cpu.cpu_quota_us = resources.cpu_quota_us;
-    cpu.cpu_period_us = resources.cpu_period_us;
-    for (const std::string& empty : exited_cgroups)
-      (void)cgroups->set_limits(empty, cgroup_limits(cpu));
-    return cgroups->set_limits(group, cgroup_limits(resources));
+  std::vector<std::string> exited = containers_of(id);
+  std::erase_if(exited, [this](const std::string& c) {
+    return containers_.at(c)->status.state != ContainerState::exited;
+  });
+  auto work = [config = sandbox->status.config, exited, resources, cgroups = cgroups_.get()] {
+    return resize_pod_cgroup(*cgroups, config, exited, resources);
   };
   SKIFF_CO_CHECK(co_await env_.blocking->run(work));
   sandbox->status.config.resources = resources;

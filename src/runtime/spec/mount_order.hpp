@@ -1,4 +1,4 @@
-// Resolves, orders and checks the targets of a container's bind mounts. All functions block.
+// Resolves and orders the targets of a container's bind mounts. All functions block.
 #pragma once
 
 #include "skiff/runtime/mount_targets.hpp"
@@ -12,10 +12,5 @@ void sort_mounts(std::vector<Mount>& mounts);
 
 // Replaces each container_path with its mount_targets() entry, and sorts the mounts.
 Result<void> resolve_targets(const std::vector<std::string>& layers, std::vector<Mount>& mounts);
-
-// The same for an external runtime, which may not check the targets itself. Also follows the links
-// in volumes, and refuses mounts that would defeat the masks of /proc.
-Result<void> resolve_and_check_targets(const std::vector<std::string>& layers,
-                                       std::vector<Mount>& mounts);
 
 }  // namespace skiff::runtime

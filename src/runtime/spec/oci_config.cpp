@@ -23,30 +23,6 @@ Value strings(std::initializer_list<const char*> list) {
   return out;
 }
 
-// Kernel paths to hide or protect from containers, as in other container runtimes.
-const std::vector<std::string>& default_masked_paths() {
-  static const std::vector<std::string> paths = {"/proc/acpi",
-                                                 "/proc/asound",
-                                                 "/proc/interrupts",
-                                                 "/proc/kcore",
-                                                 "/proc/keys",
-                                                 "/proc/latency_stats",
-                                                 "/proc/timer_list",
-                                                 "/proc/timer_stats",
-                                                 "/proc/sched_debug",
-                                                 "/proc/scsi",
-                                                 "/sys/firmware",
-                                                 "/sys/devices/virtual/powercap",
-                                                 "/sys/devices/system/cpu/cpu0/thermal_throttle"};
-  return paths;
-}
-
-const std::vector<std::string>& default_readonly_paths() {
-  static const std::vector<std::string> paths = {"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys",
-                                                 "/proc/sysrq-trigger"};
-  return paths;
-}
-
 std::vector<std::string> environment(const OciInputs& in) {
   const auto& c = *in.container;
   std::vector<std::string> env;
@@ -345,22 +321,30 @@ Result<std::vector<std::string>> effective_command(const ContainerConfig& c) {
   return out;
 }
 
-namespace {
+namespace {}  // namespace
 
-Result<Value> hooks(const std::vector<std::string>& list) {
-  Value out = Value::object();
-  for (const std::string& text : list) {
-    SKIFF_TRY(Value hook, api::parse_json(text));
-    const std::string stage = hook["hookName"].as_string();
-    hook.erase("hookName");
-    Value& stages = out.member(stage);
-    if (!stages.is_array()) stages = Value::array();
-    stages.push_back(std::move(hook));
-  }
-  return out;
+const std::vector<std::string>& default_masked_paths() {
+  static const std::vector<std::string> paths = {"/proc/acpi",
+                                                 "/proc/asound",
+                                                 "/proc/interrupts",
+                                                 "/proc/kcore",
+                                                 "/proc/keys",
+                                                 "/proc/latency_stats",
+                                                 "/proc/timer_list",
+                                                 "/proc/timer_stats",
+                                                 "/proc/sched_debug",
+                                                 "/proc/scsi",
+                                                 "/sys/firmware",
+                                                 "/sys/devices/virtual/powercap",
+                                                 "/sys/devices/system/cpu/cpu0/thermal_throttle"};
+  return paths;
 }
 
-}  // namespace
+const std::vector<std::string>& default_readonly_paths() {
+  static const std::vector<std::string> paths = {"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys",
+                                                 "/proc/sysrq-trigger"};
+  return paths;
+}
 
 Result<Value> make_oci_config(const OciInputs& in) {
   SKIFF_TRY(Value process_object, process(in));
@@ -372,10 +356,6 @@ Result<Value> make_oci_config(const OciInputs& in) {
   SKIFF_TRY(Value mounts, all_mounts(in));
   out.set("mounts", std::move(mounts));
   out.set("linux", linux_section(in));
-  if (!in.container->hooks.empty()) {
-    SKIFF_TRY(Value programs, hooks(in.container->hooks));
-    out.set("hooks", std::move(programs));
-  }
   out.set("annotations",
           Value::object({{"io.kubernetes.cri.container-type", "container"},
                          {"io.kubernetes.cri.container-name", in.container->name},

@@ -48,6 +48,10 @@ struct OciInputs {
   std::function<Result<void>(std::vector<Mount>&)> finalize_mounts;
 };
 
+// Kernel paths to hide or protect from containers, as in other container runtimes.
+const std::vector<std::string>& default_masked_paths();
+const std::vector<std::string>& default_readonly_paths();
+
 Result<api::Value> make_oci_config(const OciInputs& in);
 // The process object for a further process in the same container.
 api::Value make_exec_process(const api::Value& config, const std::vector<std::string>& command,

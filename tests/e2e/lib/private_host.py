@@ -4,6 +4,7 @@ import hashlib
 import json
 import os
 import pathlib
+import re
 
 from harness import check
 from node_network import libc, sh
@@ -33,6 +34,29 @@ def describe(path):
         else ""
     )
     return f"{status.st_mode:o} {status.st_uid}:{status.st_gid} {content}"
+
+
+class Cpuset:
+    """A cpuset cgroup for this process. Kubelet and containerd need that controller, which PrivateHost leaves out in cgroup v1."""
+
+    def __init__(self):
+        self.own = re.search(r"^\d+:cpuset:(.*)", pathlib.Path("/proc/self/cgroup").read_text(), re.M)
+        if not self.own:
+            return
+        mount_hierarchy("cpuset", "/mnt")
+        self.parent = pathlib.Path(f"/proc/self/fd/{os.open('/mnt' + self.own[1], os.O_RDONLY)}")
+        sh("umount --lazy /mnt")  # the kubelet would use this mount
+        self.group = self.parent / f"skiff-e2e-host-{os.getpid()}"
+        self.group.mkdir()
+        for name in "cpuset.cpus", "cpuset.mems":
+            (self.group / name).write_text((self.parent / name).read_text())
+        (self.group / "cgroup.procs").write_text("0")
+
+    def remove(self):
+        if self.own:
+            (self.parent / "cgroup.procs").write_text("0")
+            for directory, _, _ in os.walk(self.group, topdown=False):
+                os.rmdir(directory)
 
 
 class PrivateHost:

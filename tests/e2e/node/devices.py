@@ -3,7 +3,6 @@
 One pod gets it, and a second waits until the first ends, also across a server crash."""
 import json
 import pathlib
-import shutil
 import signal
 import subprocess
 import sys
@@ -190,19 +189,10 @@ def a_released_device_is_reallocated():
     wait_for("the first claim gone", lambda: cluster.kubectl("get", "resourceclaims", claim, ok=False).returncode != 0)
 
 
-def a_hook_finishes_the_container():
+def a_device_with_hooks_is_refused():
     cluster.kubectl("delete", "pod", "second", "--timeout=60s")
     apply(pod("hooked", "echo $(cat /by-a-hook); sleep 1000"))
-    if not (shutil.which("crun") or shutil.which("runc")):
-        wait_for("what is missing", lambda: "crun or runc" in cluster.kubectl("describe", "pod", "hooked").stdout, 20)
-    else:
-        ready("hooked")
-        wait_for(
-            "a trace of the hook",
-            lambda: cluster.kubectl("logs", "hooked", "-c", "box").stdout == "made by a hook\n",
-            10,
-        )
-        check(environment("hooked") == claim_of("hooked"), "exec in a container with a hook")
+    wait_for("the refusal", lambda: "has hooks" in cluster.kubectl("describe", "pod", "hooked").stdout, 20)
     cluster.kubectl("delete", "pod", "hooked", "--timeout=60s")
 
 
@@ -221,7 +211,7 @@ STEPS = [
     the_next_waits,
     device_allocations_survive_sigkill,
     a_released_device_is_reallocated,
-    a_hook_finishes_the_container,
+    a_device_with_hooks_is_refused,
     a_terminated_pod_releases_its_device,
 ]
 try:

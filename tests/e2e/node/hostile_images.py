@@ -9,7 +9,6 @@ testbed = ImageLab()
 
 def start():
     testbed.start()
-    testbed.add_runtime_class("crun")
     harness.wait_for(
         "the default ServiceAccount", lambda: testbed.kubectl("get", "sa", "default", ok=False).returncode == 0
     )
@@ -22,8 +21,7 @@ NON_ROOT = {"runAsNonRoot": True}
 def kernel_directories_as_links():
     for name in ("proc", "sys", "dev"):
         image = testbed.load(layer(directory("real"), link(name, "/a/l"), link("a/l", "/real")))
-        for spec in ({}, {"runtimeClassName": "crun"}):
-            testbed.expect_refusal(f"/{name} is not a plain directory", image, mounts={"/a": EMPTY}, spec=spec)
+        testbed.expect_refusal(f"/{name} is not a plain directory", image, mounts={"/a": EMPTY})
 
 
 def volumes_on_proc_or_the_root():

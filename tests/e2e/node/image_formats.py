@@ -18,7 +18,6 @@ testbed = ImageLab()
 
 def start():
     testbed.start()
-    testbed.add_runtime_class("crun")
     harness.wait_for(
         "the default ServiceAccount", lambda: testbed.kubectl("get", "sa", "default", ok=False).returncode == 0
     )
@@ -28,7 +27,6 @@ def repeated_layers():
     a, b, empty = layer(entry("f", b"a ")), layer(entry("f", b"b "), entry("g", b"g ")), bytes(1024)
     image = testbed.load(empty, a, b, empty, a, empty)
     testbed.expect("a g a g", image, "cat /f /g /v/f /v/g", {"/v": {"image": {"reference": image}}})
-    testbed.expect("a g", image, "cat /f /g", spec={"runtimeClassName": "crun"})
 
 
 def implicit_directories():

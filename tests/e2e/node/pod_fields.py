@@ -214,7 +214,7 @@ SEEN_INSIDE = [
     ),
     (
         "runtimeClassName",
-        pod(sh("echo from $(cat /proc/1/comm); id -u"), runtimeClassName="crun", securityContext={"runAsUser": 7}),
+        pod(sh("echo from $(cat /proc/1/comm); id -u"), runtimeClassName="skiff", securityContext={"runAsUser": 7}),
         r"from sh\n7",
     ),
     ("shareProcessNamespace", pod(sh("cat /proc/1/comm"), shareProcessNamespace=True), "pause"),
@@ -536,7 +536,7 @@ def start_server():
         "-f",
         "-",
         stdin=json.dumps(
-            {"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "crun"}, "handler": "crun"}
+            {"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "skiff"}, "handler": "skiff"}
         ),
     )
     wait_for(

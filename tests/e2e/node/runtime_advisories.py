@@ -37,18 +37,11 @@ def start():
     for path in CANARY.iterdir():
         os.chown(path, rootless.UID, rootless.UID)
     start.canary = canary_state()
-    # A runtime that loses the race: a mount point becomes a link after skiff has checked it.
-    swapping = SHARED / "swapping"
-    swapping.write_text(f'#!/bin/sh\ncd {SHARED}/swapped && mv d moved && ln -s /proc/sys d\nexec crun "$@"\n')
-    swapping.chmod(0o755)
-    as_root.flags += ["--runtime-handler", f"swapping={swapping}"]
     signal.signal(signal.SIGIO, signal.SIG_IGN)  # announces that a lease blocks a process
     for testbed in (as_root, rootless):
         testbed.start()
         testbed.wait_for_service_account()
         testbed.load(name=IMAGE)
-    as_root.add_runtime_class("crun")
-    as_root.add_runtime_class("swapping")
 
 
 def canary_state():
@@ -398,38 +391,7 @@ def credentials(testbed):
     check(output == "2147483648 2147483648" or (testbed is rootless and output.startswith("StartError")), output)
 
 
-def external_runtime():
-    """Without skiff's checks, crun mounts these."""
-    crun = {"runtimeClassName": "crun"}
-    image = as_root.load(layer(link("to-proc", "/proc"), link("to-root", "/"), link("to-dev", "dev")))
-    for path in ("/", "/to-root", "/proc", "/to-proc/sys/kernel", "/to-dev", "/dev/null", "/dev/pts", "/proc\0x"):
-        as_root.expect_refusal("failed to mount a volume", image, mounts={path: {"emptyDir": {}}}, spec=crun)
-    as_root.expect_refusal(
-        "inside /proc", as_root.load(layer(link("etc/hostname", "/proc/sys/kernel/hostname"))), spec=crun
-    )
-    swapper = Swapper("/proc/sys")
-    as_root.expect_refusal(
-        "inside /proc",
-        IMAGE,
-        mounts={"/v": {"hostPath": {"path": str(swapper.volume)}}, "/v/link": {"emptyDir": {}}},
-        spec=crun,
-    )
-    as_root.expect(
-        "inside",
-        IMAGE,
-        "cat /m/file",
-        spec={**crun, "volumes": swapper.volumes},
-        volumeMounts=[{"name": "v", "mountPath": "/m", "subPath": "d"}],
-    )
-    sub_path_race(as_root, **crun)
-
-
-def external_runtime_and_nested_volumes():
-    """CVE-2021-30465, CVE-2025-52881"""
-    (SHARED / "swapped/d").mkdir(parents=True)
-    mounts = {"/v": {"hostPath": {"path": str(SHARED / "swapped")}}, "/v/d/kernel": {"emptyDir": {}}}
-    script = "busybox grep -c ' /proc/sys[^ ]* [^p]' /proc/mounts"
-    as_root.expect("0", IMAGE, script, mounts, {"runtimeClassName": "swapping"})
+def nested_read_only_volumes():
     (SHARED / "outer/a").mkdir(parents=True)
     volumes = [{"name": "outer", "hostPath": {"path": str(SHARED / "outer")}}, {"name": "empty", "emptyDir": {}}]
     mounts = [
@@ -439,8 +401,7 @@ def external_runtime_and_nested_volumes():
         {"name": "empty", "mountPath": "/dev/shm/d"},
     ]
     script = "for d in /v /v/a /v/a/b/c /dev/shm/d; do (echo -n x >> $d/file) 2>/dev/null && cat $d/file; echo .; done; ls /v/a/b/c"
-    for spec in {}, {"runtimeClassName": "crun"}:
-        as_root.expect(". x. . xx. a", IMAGE, script, spec={**spec, "volumes": volumes}, volumeMounts=mounts)
+    as_root.expect(". x. . xx. a", IMAGE, script, spec={"volumes": volumes}, volumeMounts=mounts)
 
 
 def exec_with_a_strict_seccomp_profile():
@@ -485,23 +446,20 @@ def exec_keeps_restrictions():
     security = {"runAsUser": 1000, "allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
     security["seccompProfile"] = {"type": "RuntimeDefault"}
     script = "busybox grep -E '^(Uid|Gid|Groups|Cap|NoNewPrivs|Seccomp:)' /proc/$0/status"
-    for name, spec in (("builtin", {}), ("crun", {"runtimeClassName": "crun"})):
-        as_root.create_pod(
-            name,
-            **spec,
-            containers=[{"name": "c", "image": IMAGE, "command": ["sleep", "1000"], "securityContext": security}],
-        )
-        as_root.wait_until_ready(name)
-        first = wait_for("exec", lambda: as_root.kubectl("exec", name, "--", "sh", "-c", script, "1", ok=False).stdout)
-        second = as_root.kubectl("exec", name, "--", "sh", "-c", script, "self").stdout
-        check(first == second, f"{name}: the container has\n{first}and exec has\n{second}")
-        output = exec_with_terminal(as_root, name, "--", "sh", "-c", "test -t 0 && test $(id -u) = 1000 && exit 42")
-        # crun turns the last terminal output of a short process into a log message, so the exit code carries the result.
-        check(output.returncode == 42, f"{name}: with a terminal: {output}")
-        check(
-            as_root.kubectl("exec", name, "--", "--user=0", "id", "-u", ok=False).returncode != 0,
-            "a command was taken for an option",
-        )
+    name = "restricted"
+    as_root.create_pod(
+        name, containers=[{"name": "c", "image": IMAGE, "command": ["sleep", "1000"], "securityContext": security}]
+    )
+    as_root.wait_until_ready(name)
+    first = wait_for("exec", lambda: as_root.kubectl("exec", name, "--", "sh", "-c", script, "1", ok=False).stdout)
+    second = as_root.kubectl("exec", name, "--", "sh", "-c", script, "self").stdout
+    check(first == second, f"{name}: the container has\n{first}and exec has\n{second}")
+    output = exec_with_terminal(as_root, name, "--", "sh", "-c", "test -t 0 && test $(id -u) = 1000 && exit 42")
+    check(output.returncode == 42, f"{name}: with a terminal: {output}")
+    check(
+        as_root.kubectl("exec", name, "--", "--user=0", "id", "-u", ok=False).returncode != 0,
+        "a command was taken for an option",
+    )
 
 
 def sysctl_injection():
@@ -641,8 +599,7 @@ for step in (
         for label, testbed in (("as root", as_root), ("rootless", rootless))
     ]
 STEPS += [
-    external_runtime,
-    external_runtime_and_nested_volumes,
+    nested_read_only_volumes,
     exec_keeps_restrictions,
     exec_with_a_strict_seccomp_profile,
     sysctl_injection,

@@ -1,10 +1,7 @@
 #!/usr/bin/env python3
 """The seccompDefault setting, the handlers that a node lists, and what a timed-out probe leaves."""
 import os
-import pathlib
-import subprocess
 
-import debian
 import harness
 from harness import check, wait_for
 from image_lab import ImageLab, process_with
@@ -13,15 +10,10 @@ harness.fetch_kubectl()
 harness.enter_namespace()
 node = ImageLab()
 IMAGE = "busybox:1"
-PROGRAMS = pathlib.Path("/usr/local/sbin")
 SECCOMP = "busybox awk '/^Seccomp:/ {print $2}' /proc/self/status"
 
 
 def start():
-    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", PROGRAMS], check=True)
-    (PROGRAMS / "runc").symlink_to(debian.ROOT / "usr/sbin/runc")
-    for name in "runsc", "kata-runtime", "youki", "nvidia-container-runtime":
-        (PROGRAMS / name).symlink_to("/bin/false")
     (node.data / "kubelet.yaml").write_text("kind: KubeletConfiguration\nseccompDefault: true\n")
     node.flags += ["--kubelet-config", str(node.data / "kubelet.yaml")]
     node.start()
@@ -38,30 +30,25 @@ def seccomp_default():
 
 def every_listed_handler_runs():
     handlers = {h.get("name", "") for h in node.json("get", "nodes")["items"][0]["status"]["runtimeHandlers"]} - {""}
-    check(handlers == {"skiff", "crun", "runc"}, f"the node lists {handlers}")
+    check(handlers == {"skiff"}, f"the node lists {handlers}")
     for handler in handlers:
         node.add_runtime_class(handler)
         node.expect("started", IMAGE, "echo started", spec={"runtimeClassName": handler})
+    node.add_runtime_class("runc")
+    node.create_pod("runc", runtimeClassName="runc", containers=[{"name": "c", "image": IMAGE}])
+    wait_for("the Event", lambda: "--container-runtime-endpoint" in node.kubectl("get", "events").stdout)
 
 
 def timed_out_probes():
     """The first probe starts a child, an orphan and a process in another session, and hangs. The later ones succeed."""
-    started = []
-    for number, handler in enumerate(("skiff", "crun", "runc")):
-        sleeps = [["sleep", f"{os.getpid()}{number}{n}"] for n in range(3)]
-        child, orphan, detached = map(" ".join, sleeps)
-        script = f"test -e /tmp/hung && exit; ({orphan} &); busybox setsid {detached} & echo > /tmp/hung; {child}; true"
-        container = {"name": "c", "image": IMAGE, "command": ["sleep", "1000"]}
-        container["readinessProbe"] = {
-            "exec": {"command": ["sh", "-c", script]},
-            "periodSeconds": 1,
-            "timeoutSeconds": 2,
-        }
-        node.create_pod(handler, runtimeClassName=handler, containers=[container])
-        started += sleeps
-    for handler in "skiff", "crun", "runc":
-        node.wait_until_ready(handler)
-    for words in started:
+    sleeps = [["sleep", f"{os.getpid()}0{n}"] for n in range(3)]
+    child, orphan, detached = map(" ".join, sleeps)
+    script = f"test -e /tmp/hung && exit; ({orphan} &); busybox setsid {detached} & echo > /tmp/hung; {child}; true"
+    container = {"name": "c", "image": IMAGE, "command": ["sleep", "1000"]}
+    container["readinessProbe"] = {"exec": {"command": ["sh", "-c", script]}, "periodSeconds": 1, "timeoutSeconds": 2}
+    node.create_pod("probed", containers=[container])
+    node.wait_until_ready("probed")
+    for words in sleeps:
         wait_for(f"the end of {words}", lambda: not process_with(*words))
 
 

@@ -1,4 +1,4 @@
-"""What add-ons expect of a container runtime: cgroup paths, network namespaces, /dev/net/tun and RuntimeClass handlers."""
+"""What add-ons expect of a container runtime: cgroup paths, network namespaces and /dev/net/tun."""
 import os
 import re
 import subprocess
@@ -10,7 +10,7 @@ from image_lab import ImageLab, process_with
 harness.fetch_kubectl()
 harness.enter_namespace()
 testbed = ImageLab()
-IMAGE, WRAPPER = "busybox:1", testbed.data / "wrapper"
+IMAGE = "busybox:1"
 CPU = {"cpu": "250m", "memory": "64Mi"}
 PODS = {
     "guaranteed": {"resources": {"limits": CPU}},
@@ -21,9 +21,6 @@ pids = {}
 
 
 def start():
-    WRAPPER.write_text(f'#!/bin/sh\necho "$@" >> {WRAPPER}.log\nexec crun "$@"\n')
-    WRAPPER.chmod(0o755)
-    testbed.flags += ["--runtime-handler", f"custom={WRAPPER},alias=skiff,absent=/no/such/runtime"]
     testbed.start()
     testbed.wait_for_service_account()
     testbed.load(name=IMAGE)
@@ -90,23 +87,5 @@ def tun_device():
     )
 
 
-def handlers():
-    for name in ("custom", "alias", "absent"):
-        testbed.add_runtime_class(name)
-    testbed.expect("ran", IMAGE, "echo ran", spec={"runtimeClassName": "alias"})
-    check(not text_of(f"{WRAPPER}.log"), "the alias of the built-in runtime ran the program")
-    testbed.expect("ran", IMAGE, "echo ran", spec={"runtimeClassName": "custom"})
-    check(" run " in text_of(f"{WRAPPER}.log"), "the configured program did not run")
-    listed = {handler["name"] for handler in testbed.json("get", "nodes")["items"][0]["status"]["runtimeHandlers"]}
-    check({"custom", "alias", "crun"} <= listed and "absent" not in listed, f"the Node lists {listed}")
-    testbed.create_pod("absent", runtimeClassName="absent", containers=[{"name": "c", "image": IMAGE}])
-    wait_for("the Event", lambda: "--runtime-handler" in testbed.kubectl("get", "events").stdout)
-    for value in ("name", "name=relative", "=/bin/true", "skiff=/bin/true"):
-        done = testbed.skiff_command(
-            "server", "--data-dir", str(testbed.data), "--runtime-handler", value, ok=False, timeout=30
-        )
-        check("expected NAME=/PATH" in done.stderr, f"{value}: {done.stderr}")
-
-
-STEPS = [start, cgroup_paths, cpu_shares_of_qos_classes, network_namespaces, tun_device, handlers]
+STEPS = [start, cgroup_paths, cpu_shares_of_qos_classes, network_namespaces, tun_device]
 raise SystemExit(harness.run_steps("runtime_layout", STEPS, testbed))

@@ -120,8 +120,7 @@ devices:
   CHECK(unknown.error().code == Code::not_found);
   REQUIRE(add_cdi_device(documents, "vendor.test/gpu=hooked", edits).has_value());
   REQUIRE(add_cdi_device(documents, "vendor.test/gpu=hooked", edits).has_value());
-  CHECK(edits.hooks ==
-        std::vector<std::string>{R"({"hookName":"createContainer","path":"/bin/x"})"});
+  CHECK(edits.cdi_devices == std::vector<std::string>{"vendor.test/gpu=hooked"});
   CHECK(edits.mounts.size() == 1);
 }
 

@@ -96,18 +96,6 @@ std::ptrdiff_t index_of(const std::vector<Step>& steps, Step s) {
 
 }  // namespace
 
-TEST_CASE("OCI hooks are listed under their stages") {
-  Fixture f;
-  f.container.hooks = {R"({"hookName":"createContainer","path":"/a","args":["a","1"]})",
-                       R"({"hookName":"poststop","path":"/b"})",
-                       R"({"hookName":"createContainer","path":"/c"})"};
-  CHECK(
-      api::to_json(f.config()["hooks"]) ==
-      R"({"createContainer":[{"path":"/a","args":["a","1"]},{"path":"/c"}],"poststop":[{"path":"/b"}]})");
-  f.container.hooks = {"{"};
-  CHECK(make_oci_config(f.in).has_error());
-}
-
 TEST_CASE("the container's user is resolved") {
   struct Row {
     std::optional<std::int64_t> user, run_group;

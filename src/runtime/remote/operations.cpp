@@ -1,0 +1,309 @@
+// The calls that change or enter a CRI runtime's sandboxes and containers.
+#include "cri/files.hpp"
+#include "remote/host_files.hpp"
+#include "remote/remote_runtime.hpp"
+#include "remote/streams.hpp"
+#include "skiff/api/codec.hpp"
+#include "skiff/base/log.hpp"
+
+namespace skiff::runtime::remote {
+namespace {
+
+constexpr Duration kVolumeTimeout = 2min;
+
+std::uint64_t whole_seconds(Duration d) {
+  return static_cast<std::uint64_t>(
+      std::max<std::int64_t>(std::chrono::ceil<std::chrono::seconds>(d).count(), 0));
+}
+
+grpc::Message command_request(const std::string& id, const std::vector<std::string>& command) {
+  grpc::Message request;
+  request.text(1, id);
+  for (const std::string& part : command) request.item(2, part);
+  return request;
+}
+
+}  // namespace
+
+Task<Result<void>> RemoteRuntime::end(const char* method, std::string id) {
+  const Result<Reply> reply = co_await client_.call_on(method, id);
+  if (!reply && reply.error().code != Code::not_found) co_return reply.error();
+  co_return Result<void>();
+}
+
+Task<Result<std::string>> RemoteRuntime::run_sandbox(SandboxConfig config) {
+  if (config.user_namespace)
+    co_return invalid("hostUsers: false requires the built-in container runtime");
+  // An earlier call that failed or got no answer may have left one, which reserves the name.
+  const std::vector<SandboxStatus> all = list_sandboxes();
+  for (const SandboxStatus& other : all) {
+    if (other.config.uid == config.uid && other.config.attempt == config.attempt)
+      SKIFF_CO_CHECK(co_await remove_sandbox(other.id));
+  }
+  auto create = [cgroups = cgroups_, config]() -> Result<void> {
+    SKIFF_CHECK(cgroups->create(pod_cgroup(config)));
+    return cgroups->set_limits(pod_cgroup(config), cgroup_limits(config.resources));
+  };
+  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(create)));
+  grpc::Message request;
+  request.item(1, encode_sandbox(config, options_)).text(2, config.runtime_handler);
+  auto running = client_.call("RuntimeService/RunPodSandbox", request.take(), 2 * Client::kTimeout);
+  const Result<Reply> reply = co_await std::move(running);
+  if (!reply) {
+    auto remove = [cgroups = cgroups_, group = pod_cgroup(config)] {
+      return cgroups->remove(group);
+    };
+    (void)co_await env_.blocking->run(std::move(remove));  // fails if another sandbox uses it
+    co_return reply.error();
+  }
+  const std::string id = reply->text(1);
+  SKIFF_CO_CHECK(co_await refresh_sandbox(id));
+  co_await update_qos_shares();
+  co_return id;
+}
+
+Task<Result<void>> RemoteRuntime::stop_sandbox(std::string id) {
+  if (!sandboxes_.contains(id)) co_return Result<void>();
+  SKIFF_CO_CHECK(co_await end("RuntimeService/StopPodSandbox", id));
+  const std::vector<std::string> containers = containers_of(id);
+  for (const std::string& container : containers)
+    SKIFF_CO_CHECK(co_await refresh_container(container));
+  SKIFF_CO_CHECK(co_await refresh_sandbox(id));
+  co_await update_qos_shares();
+  const std::string all_containers;
+  co_return co_await release_sub_paths(id, all_containers);
+}
+
+Task<Result<void>> RemoteRuntime::remove_sandbox(std::string id) {
+  const Result<SandboxStatus> sandbox = sandbox_status(id);
+  if (!sandbox) co_return Result<void>();
+  SKIFF_CO_CHECK(co_await stop_sandbox(id));
+  const std::vector<std::string> containers = containers_of(id);
+  for (const std::string& container : containers)
+    SKIFF_CO_CHECK(co_await remove_container(container));
+  SKIFF_CO_CHECK(co_await end("RuntimeService/RemovePodSandbox", id));
+  const bool last = std::ranges::none_of(sandboxes_, [&](const auto& other) {
+    return other.first != id && other.second.config.uid == sandbox->config.uid;
+  });
+  auto remove = [cgroups = cgroups_, group = pod_cgroup(sandbox->config), last,
+                 file = resources_file(id)] {
+    ::unlink(file.c_str());
+    return last ? cgroups->remove(group) : Result<void>();
+  };
+  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(remove)));
+  const KeyedMutex::Lock lock = co_await refreshing_.lock(id);
+  emit(RuntimeEvent::Type::sandbox_removed, id);
+  sandboxes_.erase(id);
+  co_return Result<void>();
+}
+
+Task<void> RemoteRuntime::update_qos_shares() {
+  const Mutex::Lock lock = co_await qos_mutex_.lock();
+  std::uint64_t burstable = 0;
+  for (const auto& [id, s] : sandboxes_) {
+    if (s.state == SandboxState::ready && s.config.qos_class == "burstable")
+      burstable += s.config.resources.cpu_shares;
+  }
+  auto work = [burstable, cgroups = cgroups_] { return set_qos_shares(*cgroups, burstable); };
+  const Result<void> set = co_await env_.blocking->run(std::move(work));
+  if (!set)
+    log::warn("runtime", "failed to set the QoS classes' CPU shares", {{"error", set.error()}});
+}
+
+Task<Result<void>> RemoteRuntime::update_sandbox_resources(std::string id, Resources resources) {
+  SKIFF_CO_TRY(const SandboxStatus sandbox, sandbox_status(id));
+  std::vector<std::string> exited = containers_of(id);
+  std::erase_if(exited, [this](const std::string& c) {
+    return containers_.at(c).state != ContainerState::exited;
+  });
+  auto work = [&] { return resize_pod_cgroup(*cgroups_, sandbox.config, exited, resources); };
+  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(work)));
+  SKIFF_CO_CHECK(co_await save_resources(id, resources));
+  SKIFF_CO_CHECK(co_await refresh_sandbox(id));
+  co_await update_qos_shares();
+  co_return Result<void>();
+}
+
+// Not part of the CRI proper: the runtime names it in its verbose status.
+Task<Result<std::string>> RemoteRuntime::sandbox_image(std::string sandbox_id) {
+  auto asking = client_.call("RuntimeService/PodSandboxStatus",
+                             grpc::Message().text(1, sandbox_id).number(2, 1).take());
+  SKIFF_CO_TRY(const Reply reply, co_await std::move(asking));
+  const Result<api::Value> details = api::parse_json(reply.entry(2, "info"));
+  if (details && !(*details)["image"].as_string().empty())
+    co_return (*details)["image"].as_string();
+  co_return unavailable(info_.name + " does not tell which image its sandboxes use");
+}
+
+std::string RemoteRuntime::sub_path_directory(const std::string& sandbox_id,
+                                              const std::string& name) const {
+  return options_.state_dir + "/cri/sub-paths/" + sandbox_id + "/" + name;
+}
+
+Task<Result<void>> RemoteRuntime::release_sub_paths(std::string sandbox_id, std::string name) {
+  const std::string directory = sub_path_directory(sandbox_id, name);
+  auto work = [directory] { return unbind_sub_paths(directory); };
+  auto releasing = isolated_.run("release " + directory, kVolumeTimeout, std::move(work));
+  co_return co_await std::move(releasing);
+}
+
+Task<Result<std::string>> RemoteRuntime::create_container(std::string sandbox_id,
+                                                          ContainerConfig config) {
+  SKIFF_CO_TRY(const SandboxStatus sandbox, sandbox_status(sandbox_id));
+  SKIFF_CO_CHECK(check_supported(config, sandbox.config, info_));
+  if (config.image_id.empty()) {
+    SKIFF_CO_TRY(config.image_id, co_await sandbox_image(sandbox_id));
+  }
+  // An earlier call that got no answer may have left one, which reserves the name.
+  const std::vector<std::string> siblings = containers_of(sandbox_id);
+  for (const std::string& id : siblings) {
+    const Result<ContainerStatus> other = container_status(id);
+    if (other && other->state == ContainerState::created && other->config.name == config.name &&
+        other->config.attempt == config.attempt)
+      SKIFF_CO_CHECK(co_await remove_container(id));
+  }
+  const std::string directory = sub_path_directory(sandbox_id, config.name);
+  auto bind = [directory, mounts = config.mounts] { return bind_sub_paths(mounts, directory); };
+  auto binding = isolated_.run("bind " + directory, kVolumeTimeout, std::move(bind));
+  SKIFF_CO_TRY(config.mounts, co_await std::move(binding));
+  grpc::Message request;
+  request.text(1, sandbox_id).item(2, encode_container(config, sandbox, options_));
+  request.item(3, encode_sandbox(sandbox.config, options_));
+  auto creating = client_.call("RuntimeService/CreateContainer", request.take());
+  SKIFF_CO_TRY(const Reply reply, co_await std::move(creating));
+  const std::string id = reply.text(1);
+  SKIFF_CO_CHECK(co_await refresh_container(id));
+  co_return id;
+}
+
+Task<Result<void>> RemoteRuntime::start_container(std::string id) {
+  SKIFF_CO_TRY(const ContainerStatus container, container_status(id));
+  const Result<Reply> started = co_await client_.call_on("RuntimeService/StartContainer", id);
+  const Result<void> refreshed = co_await refresh_container(id);
+  // Without an answer, the runtime may be about to mount them. stop_sandbox() removes what is left.
+  if (const auto now = container_status(id); now && now->state != ContainerState::created)
+    (void)co_await release_sub_paths(container.sandbox_id, container.config.name);
+  if (!started) co_return started.error();
+  co_return refreshed;
+}
+
+Task<Result<void>> RemoteRuntime::stop_container(std::string id, Duration grace) {
+  const Result<ContainerStatus> container = container_status(id);
+  if (!container || container->state == ContainerState::exited) co_return Result<void>();
+  // A deadline must stay representable, however long the grace period is.
+  const Duration wait = std::min<Duration>(grace, 24h) + Client::kTimeout;
+  auto stopping =
+      client_.call("RuntimeService/StopContainer",
+                   grpc::Message().text(1, id).number(2, whole_seconds(grace)).take(), wait);
+  const Result<Reply> stopped = co_await std::move(stopping);
+  if (!stopped && stopped.error().code != Code::not_found) co_return stopped.error();
+  co_return co_await refresh_container(id);
+}
+
+Task<Result<void>> RemoteRuntime::remove_container(std::string id) {
+  const Result<ContainerStatus> container = container_status(id);
+  if (!container) co_return Result<void>();
+  SKIFF_CO_CHECK(co_await end("RuntimeService/RemoveContainer", id));
+  auto remove = [file = resources_file(id)] { ::unlink(file.c_str()); };
+  co_await env_.blocking->run(std::move(remove));
+  const KeyedMutex::Lock lock = co_await refreshing_.lock(id);
+  containers_.erase(id);
+  emit(RuntimeEvent::Type::container_removed, container->sandbox_id, id);
+  co_return Result<void>();
+}
+
+Task<Result<void>> RemoteRuntime::update_container_resources(std::string id, Resources resources) {
+  auto updating =
+      client_.call("RuntimeService/UpdateContainerResources",
+                   grpc::Message().text(1, id).item(2, encode_resources(resources)).take());
+  SKIFF_CO_CHECK(co_await std::move(updating));
+  SKIFF_CO_CHECK(co_await save_resources(id, resources));
+  co_return co_await refresh_container(id);
+}
+
+Task<Result<ExecResult>> RemoteRuntime::exec_sync(std::string id, std::vector<std::string> command,
+                                                  Duration timeout) {
+  const Duration wait =
+      timeout > Duration::zero() ? std::min<Duration>(timeout, 24h) + Client::kTimeout : 24h;
+  auto running =
+      client_.call("RuntimeService/ExecSync",
+                   command_request(id, command).number(3, whole_seconds(timeout)).take(), wait);
+  SKIFF_CO_TRY(const Reply reply, co_await std::move(running));
+  ExecResult result;
+  result.exit_code = static_cast<int>(reply.number(3));
+  result.out = reply.text(1);
+  result.err = reply.text(2);
+  co_return result;
+}
+
+Task<Result<std::unique_ptr<Stream>>> RemoteRuntime::exec(std::string id, ExecRequest request) {
+  grpc::Message message = command_request(id, request.command);
+  message.number(3, request.tty).number(4, request.stdin_open).number(5, 1).number(6, !request.tty);
+  auto asking = client_.call("RuntimeService/Exec", message.take());
+  SKIFF_CO_TRY(const Reply reply, co_await std::move(asking));
+  auto opening = open_command_stream(env_, &tasks_, reply.text(1), std::move(request));
+  co_return co_await std::move(opening);
+}
+
+Task<Result<std::unique_ptr<Stream>>> RemoteRuntime::attach(std::string id) {
+  SKIFF_CO_TRY(const ContainerStatus container, container_status(id));
+  ExecRequest request;
+  request.tty = container.config.tty;
+  request.stdin_open = container.config.stdin_open;
+  grpc::Message message;
+  message.text(1, id).number(2, request.stdin_open).number(3, request.tty);
+  auto asking =
+      client_.call("RuntimeService/Attach", message.number(4, 1).number(5, !request.tty).take());
+  SKIFF_CO_TRY(const Reply reply, co_await std::move(asking));
+  auto opening = open_command_stream(env_, &tasks_, reply.text(1), std::move(request));
+  co_return co_await std::move(opening);
+}
+
+Task<Result<int>> RemoteRuntime::dial(std::string sandbox_id, std::uint16_t port) {
+  SKIFF_CO_TRY(const Reply reply,
+               co_await client_.call_on("RuntimeService/PortForward", sandbox_id));
+  auto opening = open_port_stream(env_, &tasks_, reply.text(1), port);
+  co_return co_await std::move(opening);
+}
+
+Task<Result<void>> RemoteRuntime::reopen_log(std::string id) {
+  SKIFF_CO_CHECK(co_await client_.call_on("RuntimeService/ReopenContainerLog", id));
+  co_return Result<void>();
+}
+
+// From the runtime, because a container in a sandbox such as gVisor has no cgroup of its own.
+Task<Result<std::vector<ContainerUsage>>> RemoteRuntime::container_stats(std::string sandbox_id) {
+  auto asking =
+      client_.call("RuntimeService/ListContainerStats",
+                   grpc::Message().item(1, grpc::Message().text(2, sandbox_id).take()).take());
+  SKIFF_CO_TRY(const Reply reply, co_await std::move(asking));
+  std::vector<ContainerUsage> out;
+  for (const Reply& stats : reply.messages(1)) {
+    const Result<ContainerStatus> c = container_status(stats.message(1).text(1));
+    if (!c || c->state != ContainerState::running || !stats.has(2)) continue;
+    Usage usage = decode_usage(stats, env_.clock->wall());
+    usage.memory_limit = static_cast<std::uint64_t>(
+        std::max<std::int64_t>(c->config.resources.memory_limit_bytes, 0));
+    out.push_back({c->id, c->sandbox_id, c->config.name, std::move(usage),
+                   stats.message(4).message(3).number(1)});
+  }
+  co_return out;
+}
+
+Task<Result<Usage>> RemoteRuntime::sandbox_stats(std::string id) {
+  SKIFF_CO_TRY(const SandboxStatus sandbox, sandbox_status(id));
+  auto work = [&, at = env_.clock->wall()]() -> Result<Usage> {
+    SKIFF_TRY(auto stats, cgroups_->stats(pod_cgroup(sandbox.config)));
+    return Usage{std::move(stats), at};
+  };
+  co_return co_await env_.blocking->run(std::move(work));
+}
+
+Task<Result<SandboxDiskUsage>> RemoteRuntime::disk_usage(std::string sandbox_id) {
+  SKIFF_CO_TRY(const auto all, co_await container_stats(sandbox_id));
+  SandboxDiskUsage out;
+  for (const ContainerUsage& c : all) out.containers[c.name] = c.writable_layer_bytes;
+  co_return out;
+}
+
+}  // namespace skiff::runtime::remote
