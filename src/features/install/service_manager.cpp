@@ -90,6 +90,7 @@ Delegate=yes
 Restart=always
 RestartSec=1
 WatchdogSec=120
+OOMScoreAdjust=-999
 LimitNOFILE=1048576
 TasksMax=infinity
 

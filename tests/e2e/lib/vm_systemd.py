@@ -284,6 +284,15 @@ def a_failed_package_upgrade_is_rolled_back():
         )
 
 
+def the_oom_killer_spares_the_service_but_not_its_containers():
+    the_pod_runs()
+    scores = machine.run(
+        """cat /proc/$(systemctl show -p MainPID --value skiff)/oom_score_adj
+        skiff kubectl exec bare -- cat /proc/1/oom_score_adj /proc/self/oom_score_adj"""
+    )
+    check(scores == "-999\n1000\n1000\n", scores)
+
+
 def limits_are_set_and_enforced():
     def limited(name, script):
         resources = {"limits": {"cpu": "500m", "memory": "32Mi"}}
@@ -341,7 +350,7 @@ def a_power_cut_after_skiff_install():
     machine.run(
         "skiff kubectl get nodes -l from=environment -o name | grep box; systemctl cat skiff | grep /usr/local/bin/skiff"
     )
-    the_pod_runs()
+    the_oom_killer_spares_the_service_but_not_its_containers()
 
 
 def prepare_upgrade():
@@ -432,6 +441,7 @@ STEPS = [
     systemd_keeps_restarting,
     a_package_upgrade_keeps_pods,
     a_failed_package_upgrade_is_rolled_back,
+    the_oom_killer_spares_the_service_but_not_its_containers,
     limits_are_set_and_enforced,
     a_reboot_is_graceful,
     a_shutdown_is_graceful_and_the_clock_may_be_lost,
