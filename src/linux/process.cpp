@@ -10,6 +10,7 @@
 #include <cerrno>
 
 #include "skiff/base/text.hpp"
+#include "skiff/linux/embedded_program.hpp"
 #include "skiff/linux/mount_attributes.hpp"
 #include "skiff/linux/system.hpp"
 
@@ -75,16 +76,27 @@ UniqueFd open_self_read_only() {
   fail_in_child("failed to mount skiff's executable read-only\n");
 }
 
-[[noreturn]] void exec_child(char* const* argv, char* const* envp, const int (&stdio)[3]) {
+constexpr const char* kEmbeddedProgramName = "skiff";
+
+// `program_mount` holds an embedded program to execute instead of this binary, or is -1.
+[[noreturn]] void exec_child(int program_mount, char* const* argv, char* const* envp,
+                             const int (&stdio)[3]) {
   ::setsid();
   int moved[3];
   for (int i = 0; i < 3; ++i) moved[i] = ::fcntl(stdio[i], F_DUPFD, 10);
+  if (program_mount >= 0) program_mount = ::fcntl(program_mount, F_DUPFD, 10);
   for (int i = 0; i < 3; ++i) ::dup2(moved[i], i);
-  if (::close_range(3, ~0U, 0) != 0) fail_in_child("failed to close inherited descriptors\n");
-  const int exe = open_self_read_only().release();
+  if (program_mount >= 0) program_mount = ::dup3(program_mount, 3, O_CLOEXEC);
+  if (::close_range(program_mount >= 0 ? 4 : 3, ~0U, 0) != 0) {
+    fail_in_child("failed to close inherited descriptors\n");
+  }
   sigset_t none;
   sigemptyset(&none);
   ::sigprocmask(SIG_SETMASK, &none, nullptr);
+  if (program_mount >= 0) {
+    ::syscall(SYS_execveat, program_mount, kEmbeddedProgramName, argv, envp, 0);
+  }
+  const int exe = open_self_read_only().release();
   if (exe >= 0) ::syscall(SYS_execveat, exe, "", argv, envp, AT_EMPTY_PATH);
   ::execve("/proc/self/exe", argv, envp);
   ::_exit(127);
@@ -93,16 +105,51 @@ UniqueFd open_self_read_only() {
 // A separate function, because a vfork child must not modify the parent's variables. vfork avoids
 // copying page tables, but starting in a cgroup requires clone3. Returns the PID or a negative
 // errno.
-[[gnu::noinline]] pid_t fork_self(int group, char* const* argv, char* const* envp,
-                                  const int (&stdio)[3]) {
+[[gnu::noinline]] pid_t fork_child(int group, int program_mount, char* const* argv,
+                                   char* const* envp, const int (&stdio)[3]) {
   if (group < 0) {
     pid_t pid = ::vfork();
-    if (pid == 0) exec_child(argv, envp, stdio);
+    if (pid == 0) exec_child(program_mount, argv, envp, stdio);
     return pid < 0 ? -errno : pid;
   }
   pid_t pid = real_system().fork_into(0, group, nullptr);
-  if (pid == 0) exec_child(argv, envp, stdio);
+  if (pid == 0) exec_child(program_mount, argv, envp, stdio);
   return pid;
+}
+
+Result<pid_t> spawn_child(int program_mount, const std::vector<std::string>& argv, const int (&stdio)[3],
+                         const std::string& cgroup) {
+  std::vector<char*> arguments;
+  for (const auto& a : argv) arguments.push_back(const_cast<char*>(a.c_str()));
+  arguments.push_back(nullptr);
+  // skiff's environment is not inherited, because it may contain secrets.
+  char* environment[] = {const_cast<char*>("PATH=/usr/sbin:/usr/bin:/sbin:/bin"), nullptr};
+  int group = -1;
+  if (!cgroup.empty()) {
+    group = ::open(cgroup.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
+    if (group < 0) return errno_error(errno, "failed to open the cgroup " + cgroup);
+  }
+  sigset_t all;
+  sigset_t before;
+  sigfillset(&all);
+  pthread_sigmask(SIG_SETMASK, &all, &before);
+  pid_t pid = fork_child(group, program_mount, arguments.data(), environment, stdio);
+  pthread_sigmask(SIG_SETMASK, &before, nullptr);
+  if (group >= 0) ::close(group);
+  if (pid < 0) return errno_error(-pid, "failed to start a process");
+  return pid;
+}
+
+Result<void> write_program(int directory, std::string_view image) {
+  const UniqueFd file(
+      ::openat(directory, kEmbeddedProgramName, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0500));
+  if (!file) return errno_error(errno, "failed to create the program's file");
+  while (!image.empty()) {
+    const ssize_t written = ::write(file.get(), image.data(), image.size());
+    if (written < 0) return errno_error(errno, "failed to write the program's file");
+    image.remove_prefix(static_cast<std::size_t>(written));
+  }
+  return {};
 }
 
 }  // namespace
@@ -132,25 +179,28 @@ std::string signal_name(int number) {
 
 Result<pid_t> spawn_self(const std::vector<std::string>& argv, const int (&stdio)[3],
                          const std::string& cgroup) {
-  std::vector<char*> arguments;
-  for (const auto& a : argv) arguments.push_back(const_cast<char*>(a.c_str()));
-  arguments.push_back(nullptr);
-  // skiff's environment is not inherited, because it may contain secrets.
-  char* environment[] = {const_cast<char*>("PATH=/usr/sbin:/usr/bin:/sbin:/bin"), nullptr};
-  int group = -1;
-  if (!cgroup.empty()) {
-    group = ::open(cgroup.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
-    if (group < 0) return errno_error(errno, "failed to open the cgroup " + cgroup);
+  return spawn_child(-1, argv, stdio, cgroup);
+}
+
+Result<EmbeddedProgram> EmbeddedProgram::create(std::string_view image) {
+  const UniqueFd tmpfs(static_cast<int>(::syscall(SYS_fsopen, "tmpfs", FSOPEN_CLOEXEC)));
+  if (!tmpfs || ::syscall(SYS_fsconfig, tmpfs.get(), FSCONFIG_CMD_CREATE, 0L, 0L, 0) < 0) {
+    return errno_error(errno, "failed to create a tmpfs");
   }
-  sigset_t all;
-  sigset_t before;
-  sigfillset(&all);
-  pthread_sigmask(SIG_SETMASK, &all, &before);
-  pid_t pid = fork_self(group, arguments.data(), environment, stdio);
-  pthread_sigmask(SIG_SETMASK, &before, nullptr);
-  if (group >= 0) ::close(group);
-  if (pid < 0) return errno_error(-pid, "failed to start a process");
-  return pid;
+  UniqueFd mount(static_cast<int>(::syscall(SYS_fsmount, tmpfs.get(), FSMOUNT_CLOEXEC, 0)));
+  if (!mount) return errno_error(errno, "failed to mount a tmpfs");
+  SKIFF_CHECK(write_program(mount.get(), image));
+  // The flag of the superblock, because that of a detached mount cannot be set before Linux 5.12.
+  if (::syscall(SYS_fsconfig, tmpfs.get(), FSCONFIG_SET_FLAG, "ro", 0L, 0) < 0 ||
+      ::syscall(SYS_fsconfig, tmpfs.get(), FSCONFIG_CMD_RECONFIGURE, 0L, 0L, 0) < 0) {
+    return errno_error(errno, "failed to make a tmpfs read-only");
+  }
+  return EmbeddedProgram(std::move(mount));
+}
+
+Result<pid_t> EmbeddedProgram::spawn(const std::vector<std::string>& argv, const int (&stdio)[3],
+                                     const std::string& cgroup) const {
+  return spawn_child(mount_.get(), argv, stdio, cgroup);
 }
 
 }  // namespace skiff::sys

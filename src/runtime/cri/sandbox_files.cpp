@@ -10,6 +10,7 @@
 
 #include "cri/codec.hpp"
 #include "cri/files.hpp"
+#include "cri/spawn_shim.hpp"
 #include "protocol.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/linux/host_changes.hpp"
@@ -129,7 +130,7 @@ Result<void> launch_shim(const SandboxContext& s, const std::string& dir) {
   std::vector<std::string> argv = s.shim_command;
   argv.push_back(dir);
   const int stdio[3] = {null, null, pipe[1]};
-  auto pid = sys::spawn_self(argv, stdio, s.cgroups->entry(shims_cgroup).unified_directory);
+  auto pid = spawn_shim(argv, stdio, s.cgroups->entry(shims_cgroup).unified_directory);
   ::close(pipe[1]);
   ::close(null);
   std::string error_message;

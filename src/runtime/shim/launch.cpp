@@ -135,7 +135,6 @@ void Shim::run_child(const Launch& launch, int report, LateFork* late_fork) {
 
 void Shim::start(Client& client, const Message& m) {
   std::string id(m.text(Tag::container));
-  loop_.release_pages_when_idle();
   if (shutting_down_) return client.fail(m.request, "the sandbox is being stopped");
   if (id.empty() || find(id)) return client.fail(m.request, "the container was already started");
   containers_.emplace_back();

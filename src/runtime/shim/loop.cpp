@@ -8,14 +8,9 @@
 #include <ctime>
 
 #include "shim/shim.hpp"
-#include "skiff/linux/system.hpp"
 
 namespace skiff::runtime::shim {
 namespace {
-
-// The idle time after which the binary's pages are released. Starting a container touches much of
-// the binary, whereas waiting needs little of it.
-constexpr int idle_milliseconds = 500;
 
 std::int64_t read_clock(clockid_t id) noexcept {
   timespec t{};
@@ -47,21 +42,16 @@ void Loop::change(int fd, Watcher& watcher, bool writable) {
 void Loop::forget(int fd) { ::epoll_ctl(epoll_.get(), EPOLL_CTL_DEL, fd, nullptr); }
 
 void Loop::run_once(std::int64_t deadline) {
-  int timeout = release_pages_ ? idle_milliseconds : -1;
+  int timeout = -1;
   if (deadline > 0) {
-    std::int64_t wait = deadline - monotonic_nanoseconds();
-    int until =
+    const std::int64_t wait = deadline - monotonic_nanoseconds();
+    timeout =
         wait <= 0 ? 0 : static_cast<int>(std::min<std::int64_t>(wait / 1'000'000 + 1, INT32_MAX));
-    if (timeout < 0 || until < timeout) timeout = until;
   }
   // One at a time: a handler may destroy other watchers.
   epoll_event event{};
-  const int events = ::epoll_wait(epoll_.get(), &event, 1, timeout);
-  if (events == 1) {
+  if (::epoll_wait(epoll_.get(), &event, 1, timeout) == 1) {
     static_cast<Watcher*>(event.data.ptr)->ready();
-  } else if (events == 0 && release_pages_ && timeout == idle_milliseconds) {
-    release_pages_ = false;
-    sys::drop_program_pages();
   }
 }
 

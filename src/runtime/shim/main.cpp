@@ -1,4 +1,4 @@
-// The entry point of `skiff shim`.
+// The entry point of the shim program and of `skiff shim`.
 #include <fcntl.h>
 #include <linux/keyctl.h>
 #include <poll.h>

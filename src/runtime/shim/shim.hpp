@@ -35,12 +35,9 @@ class Loop {
   void forget(int fd);
   // Waits for one event, at most until `deadline` (monotonic nanoseconds; 0: for ever).
   void run_once(std::int64_t deadline);
-  // Requests that the executable's pages be released when the shim is next idle.
-  void release_pages_when_idle() noexcept { release_pages_ = true; }
 
  private:
   UniqueFd epoll_;
-  bool release_pages_ = true;  // initially true, because of startup
 };
 
 class Shim;

@@ -27,11 +27,12 @@ def output(*words):
 
 
 def the_binary_is_a_static_pie():
-    elf = output("readelf", "--wide", "--file-header", "--program-headers", "--dynamic", cluster.skiff)
-    check(re.search(r"Type:\s+DYN", elf), "it is not position-independent")
-    check("INTERP" not in elf and "NEEDED" not in elf, "it depends on shared libraries")
-    check("GNU_RELRO" in elf and "NOW" in elf, "relocations stay writable")
-    check(re.search(r"GNU_STACK.* RW ", elf) and " RWE " not in elf, "a segment is writable and executable")
+    for program in (cluster.skiff, cluster.skiff + "-shim"):  # the second is embedded in the first
+        elf = output("readelf", "--wide", "--file-header", "--program-headers", "--dynamic", program)
+        check(re.search(r"Type:\s+DYN", elf), f"{program} is not position-independent")
+        check("INTERP" not in elf and "NEEDED" not in elf, f"{program} depends on shared libraries")
+        check("GNU_RELRO" in elf and "NOW" in elf, f"the relocations of {program} stay writable")
+        check(re.search(r"GNU_STACK.* RW ", elf) and " RWE " not in elf, f"a segment of {program} is writable and executable")
 
 
 def all_code_is_compiled_with_checks():

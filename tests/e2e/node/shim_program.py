@@ -1,0 +1,89 @@
+#!/usr/bin/env python3
+"""Shims run a small embedded program: each needs little memory, has its own addresses, and cannot be changed."""
+import errno
+import os
+import pathlib
+import re
+import subprocess
+
+import harness
+from harness import Cluster, busybox_pod, check, text_of, wait_for
+
+PRIVATE_KB = 200  # the budget of a shim with one container; the whole binary needs 1,400
+
+harness.fetch_kubectl()
+harness.enter_namespace()
+cluster = Cluster()
+
+
+def start_pod(name):
+    """Returns the PID of its shim."""
+    before = set(cluster.shims())
+    cluster.apply(busybox_pod(name))
+    cluster.kubectl("wait", "--for=condition=Ready", f"pod/{name}", "--timeout=90s")
+    check(cluster.kubectl("exec", name, "--", "echo", "ok").stdout == "ok\n", f"exec in {name} failed")
+    (shim,) = set(cluster.shims()) - before
+    return shim
+
+
+def is_whole_binary(shim):
+    return os.path.getsize(f"/proc/{shim}/exe") == os.path.getsize(cluster.skiff)
+
+
+def a_shim_stays_within_its_budget():
+    cluster.start()
+    cluster.import_busybox()
+    for name in ("a", "b"):
+        private = int(re.search(r"Anonymous: +(\d+)", text_of(f"/proc/{start_pod(name)}/smaps_rollup"))[1])
+        print(f"  {private} kB")
+        check(private <= PRIVATE_KB, f"a shim has {private} kB of private memory")
+
+
+def shims_share_the_file_but_not_addresses():
+    a, b = cluster.shims()
+    check(os.path.samefile(f"/proc/{a}/exe", f"/proc/{b}/exe"), "each shim has a copy of the program")
+    addresses = {text_of(f"/proc/{pid}/maps").split("-")[0] for pid in (a, b, cluster.process.pid)}
+    check(len(addresses) == 3, "two processes have the same addresses")
+
+
+def the_program_cannot_be_changed():
+    exe = f"/proc/{cluster.shims()[0]}/exe"
+    for name, change in {
+        "chmod": lambda: os.chmod(exe, 0o4755),
+        "chown": lambda: os.chown(exe, 1, 1),
+        "truncate": lambda: os.truncate(exe, 0),
+    }.items():
+        try:
+            change()
+            check(False, f"{name} succeeded")
+        except OSError as error:
+            check(error.errno == errno.EROFS, f"{name}: {error}")
+
+
+def pods_start_if_the_program_is_refused():
+    server = cluster.process.pid
+    command = ["strace", "-f", "-p", str(server), "-b", "execve", "-o", "/dev/null", "-e", "trace=execveat"]
+    with subprocess.Popen([*command, "-e", "inject=execveat:error=EACCES:when=1"], stderr=subprocess.DEVNULL) as strace:
+        try:
+            threads = pathlib.Path(f"/proc/{server}/task")
+            wait_for("strace", lambda: all("TracerPid:\t0" not in text_of(path) for path in threads.glob("*/status")))
+            shim = start_pod("refused")
+        finally:
+            strace.terminate()
+    check(is_whole_binary(shim), "the execution was not refused, so this test proves nothing")
+    check(os.statvfs(f"/proc/{shim}/exe").f_flag & os.ST_RDONLY, "the shim's executable is on a writable mount")
+    check(not is_whole_binary(start_pod("accepted")), "later shims run the whole binary too")
+
+
+raise SystemExit(
+    harness.run_steps(
+        "shim_program",
+        [
+            a_shim_stays_within_its_budget,
+            shims_share_the_file_but_not_addresses,
+            the_program_cannot_be_changed,
+            pods_start_if_the_program_is_refused,
+        ],
+        cluster,
+    )
+)
