@@ -60,6 +60,7 @@ class RaftLogImpl final : public RaftLog {
 
   // RaftLog
   RaftStatus status() const override;
+  void set_cluster_version(store::ClusterVersion version) override { cluster_version_ = version; }
   Task<Result<void>> add(Server server) override;
   Task<Result<void>> promote(Id id) override;
   Task<Result<void>> remove(Id id) override;
@@ -206,6 +207,7 @@ class RaftLogImpl final : public RaftLog {
 
   Env env_;
   RaftOptions options_;
+  store::ClusterVersion cluster_version_ = store::ClusterVersions::supported().oldest;
   store::LogListener* listener_ = nullptr;
   Signal apply_signal_;   // an entry may be ready to apply
   Signal change_signal_;  // the core's state may have changed

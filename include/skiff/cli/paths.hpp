@@ -6,6 +6,9 @@
 namespace skiff::cli {
 
 inline constexpr const char* kInstalledConfig = "/etc/skiff.yaml";
+// The administrator's kubeconfig in a hardened installation. The one in the control plane's data
+// directory must not be used, because the control plane could add a command to it.
+inline constexpr const char* kHardenedKubeconfig = "/etc/skiff.kubeconfig";
 
 // The data directory used when none is given.
 std::string default_data_dir();

@@ -17,6 +17,8 @@ int token_main(std::vector<std::string> args);
 int user_main(std::vector<std::string> args);
 // `skiff encryption status|rotate|reload`.
 int encryption_main(std::vector<std::string> args);
+// `skiff upgrade status|finalize`.
+int upgrade_main(std::vector<std::string> args);
 // `skiff completion`: prints a shell completion script.
 int completion_main(std::vector<std::string> args);
 

@@ -15,6 +15,7 @@
 #include <string>
 #include <vector>
 
+#include "skiff/api/pod_security.hpp"
 #include "skiff/client/informer.hpp"
 #include "skiff/http/tls.hpp"
 #include "skiff/network/pod_network.hpp"
@@ -81,6 +82,9 @@ struct Options {
   // Quantities for "cpu" and "memory" that the node reports instead of the machine's.
   std::map<std::string, std::string> capacity;
   bool seccomp_default = false;  // containers without a profile get RuntimeDefault
+  // The Pod Security level that the node enforces itself. Above `privileged`, it does not trust the
+  // API server to have validated pods, nor with access to the host's files.
+  api::pod_security::Level pod_security = api::pod_security::Level::privileged;
   // Resources reserved for the system: quantities for "cpu", "memory" and "ephemeral-storage".
   std::map<std::string, std::string> reserved;
   std::int64_t log_max_bytes = 10 << 20;  // size at which a container log is rotated

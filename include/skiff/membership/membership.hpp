@@ -10,6 +10,7 @@
 #include "skiff/membership/certificates.hpp"
 #include "skiff/process/options.hpp"
 #include "skiff/registry/registry.hpp"
+#include "skiff/store/cluster_version.hpp"
 
 namespace skiff::membership {
 
@@ -83,6 +84,8 @@ class ClusterMembership {
   virtual etcd::Election* election() { return nullptr; }
   // Applies renewed certificates to connections between servers.
   virtual Result<void> set_identity(const Identity& /*identity*/) { return {}; }
+  // Lets the datastore use the formats of `version`, which this build supports.
+  virtual void set_cluster_version(store::ClusterVersion /*version*/) {}
   // Whether log entries written before the first call are gone, so that old keys are not needed.
   virtual bool old_entries_compacted() { return true; }
   virtual Task<Result<void>> admit(ServerRecord record) = 0;

@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "skiff/api/pod_security.hpp"
 #include "skiff/base/clock.hpp"
 #include "skiff/base/result.hpp"
 #include "skiff/feature/feature.hpp"
@@ -80,6 +81,9 @@ struct ServerOptions {
   std::string proxy_mode;                // nftables, userspace, or "" to detect
   std::string credential_providers;      // a CredentialProviderConfig, or a directory of them
   std::string credential_provider_dir;   // directory of the plugin binaries
+  bool seccomp_default = false;          // false: as in `kubelet_config`
+  std::string node_pod_security = "privileged";
+  api::pod_security::Level node_pod_security_level{};  // the same as a level
   std::string log_level = "info";
   std::string config;
   bool cluster_init = false;

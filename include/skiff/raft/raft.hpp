@@ -19,6 +19,7 @@
 
 #include "skiff/base/env.hpp"
 #include "skiff/base/result.hpp"
+#include "skiff/store/cluster_version.hpp"
 #include "skiff/store/log.hpp"
 
 namespace skiff::raft {
@@ -232,6 +233,9 @@ struct RaftStatus {
 class RaftLog : public store::Log {
  public:
   virtual RaftStatus status() const = 0;
+  // Selects the formats of what is written and sent from now on. Until the first call, they are
+  // those of the oldest supported version.
+  virtual void set_cluster_version(store::ClusterVersion version) = 0;
 
   // Membership changes may be requested on any server and are forwarded to the leader. They fail
   // with conflict while another is in progress, and with unavailable if there is no leader or the
