@@ -10,12 +10,15 @@
 
 namespace skiff::controllers {
 
+class ComponentPods;
+
 // Shared by all; the pointees outlive every controller.
 struct Context {
   Env env;
   client::Client* client = nullptr;
   client::InformerFactory* informers = nullptr;
   client::EventRecorder* events = nullptr;
+  ComponentPods* component_pods = nullptr;  // only on a node whose pod network is a CNI plugin's
 };
 
 class Controller {

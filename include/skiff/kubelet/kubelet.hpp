@@ -64,6 +64,8 @@ struct Options {
   Duration deleted_volume_retention{};
   std::string memory_dir;       // on a tmpfs: volumes that may hold secrets; "": in root_dir
   std::string static_pods;      // static pod manifest directory; "": none
+  // Manifests of static pods that have no file.
+  std::vector<std::string> builtin_pods;
   std::string log_dir;          // containers' logs: NAMESPACE_NAME_UID/CONTAINER/ATTEMPT.log
   std::string node_log_dir;     // served at /logs/; "": disabled
   bool node_log_query = false;  // /logs/?query= also reads the systemd journal

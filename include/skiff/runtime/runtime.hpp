@@ -307,6 +307,8 @@ struct RuntimeInfo {
   std::string network_message;    // why a CRI runtime cannot attach sandboxes; "" if it can
   std::vector<Handler> handlers;  // older CRI runtimes list none
   bool supplemental_groups_policy = true;
+  // Where a CRI runtime keeps images and writable layers; "" if they are in the data directory.
+  std::string image_directory;
 };
 
 class Runtime {
