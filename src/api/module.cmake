@@ -1,7 +1,7 @@
 # The schema files become C++ tables. Their order is the order of discovery.
 set(schema_groups meta core apiregistration apps events authentication authorization autoscaling batch
     certificates networking policy rbac storage admissionregistration apiextensions scheduling coordination
-    node discovery flowcontrol resource metrics)
+    node discovery flowcontrol resource storagemigration metrics)
 list(TRANSFORM schema_groups PREPEND ${CMAKE_SOURCE_DIR}/src/api/schema/ OUTPUT_VARIABLE schema_files)
 list(TRANSFORM schema_files APPEND .schema)
 set(unserved_groups admission common config gateway helm k3s)
@@ -13,7 +13,7 @@ set(schema_compiler_sources src/api/tool/schema_compiler.cpp src/api/tool/schema
 set(schema_tables ${CMAKE_BINARY_DIR}/generated/api/schema_tables.cpp)
 set(views_dir ${CMAKE_BINARY_DIR}/generated/include/skiff/api)
 set(views)
-foreach(package ${schema_groups} autoscaling_v2 ${unserved_groups})
+foreach(package ${schema_groups} autoscaling_v2 scheduling_v1alpha3 ${unserved_groups})
   list(APPEND views ${views_dir}/views/${package}.hpp ${views_dir}/editors/${package}.hpp)
 endforeach()
 file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/generated/api ${views_dir}/views ${views_dir}/editors)

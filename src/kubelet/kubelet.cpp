@@ -39,7 +39,7 @@ http::ClientOptions probe_options() {
   http::ClientOptions options;
   options.tls.insecure_skip_verify = true;  // as upstream: probes do not verify certificates
   options.max_idle_per_host = 0;
-  options.user_agent = std::string("kube-probe/") + api::kKubernetesVersion;
+  options.user_agent = "kube-probe/" + api::release().text();
   return options;
 }
 

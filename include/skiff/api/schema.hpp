@@ -53,6 +53,7 @@ struct Field {
   bool granular = false;     // a struct of an atomic type whose members are owned separately
   bool replace = false;      // patchStrategy is replace
   bool unchecked = false;    // the rules of the field's type do not apply here
+  bool removed = false;      // of a feature that Kubernetes has removed: never stored
   std::uint16_t number = 0;  // protobuf field number; 0: not in protobuf
   // Members of embedded Go structs are inlined in JSON but nested in protobuf. These are the field
   // numbers of the enclosing messages, outermost first; 0 for none.
@@ -67,6 +68,7 @@ struct Field {
                                   // "dns1035label", "qualifiedname", "labelvalue", "port", "ip",
                                   // "cidr"
   std::string_view default_json;  // default value as JSON; empty: none
+  std::string_view gates;         // space-separated feature gates, all needed to store the field
   std::int64_t minimum = INT64_MIN;
   std::int64_t maximum = INT64_MAX;
   std::string_view description;  // may be empty
@@ -159,8 +161,8 @@ class ResourcePtr {
   std::shared_ptr<const void> owner_;
 };
 
-// Every built-in resource, grouped by group-version in discovery order. The functions below cover
-// only these; registry::Catalog also covers CRDs.
+// Every built-in resource of the current release (version.hpp), grouped by group-version in
+// discovery order. The functions below cover only these; registry::Catalog also covers CRDs.
 std::span<const Resource> resources();
 const Resource* find_resource(std::string_view group, std::string_view version,
                               std::string_view plural);

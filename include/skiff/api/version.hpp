@@ -1,13 +1,28 @@
-// The Kubernetes release that skiff implements.
+// The Kubernetes releases that skiff implements, and the one that this process behaves as.
+// emulate() in emulation.hpp selects it. The functions may be called on any thread.
 #pragma once
 
+#include <compare>
 #include <string>
 
 namespace skiff::api {
 
-inline constexpr char kKubernetesVersion[] = "1.36";  // MAJOR.MINOR
+// A minor release of Kubernetes: {36} is 1.36.
+struct Release {
+  int minor = 0;
+
+  std::string text() const { return "1." + std::to_string(minor); }
+  auto operator<=>(const Release&) const = default;
+};
+
+inline constexpr Release kOldestRelease{34};
+inline constexpr Release kDefaultRelease{36};  // the newest whose conformance suite has run
+inline constexpr Release kNewestRelease{37};
+
+// The current release: kDefaultRelease until another one is selected.
+Release release();
 
 // "vMAJOR.MINOR.0+skiff": the semantic version that clients parse.
-inline std::string git_version() { return std::string("v") + kKubernetesVersion + ".0+skiff"; }
+inline std::string git_version() { return "v" + release().text() + ".0+skiff"; }
 
 }  // namespace skiff::api

@@ -98,6 +98,8 @@ struct ServerOptions {
   std::string kubelet_client_ca;            // a file; "": the CA in `join_kubeconfig`
   bool rotate_server_certificates = false;  // else such an agent signs its serving certificate
   std::string scheduler_config;             // a file with a KubeSchedulerConfiguration
+  std::string emulated_version;             // "1.35"; "": the release that the cluster has
+  std::string feature_gates;                // "NAME=BOOL,..."
   std::string autoscaler_period = "15s";
   Duration autoscaler_interval{};  // the same as a duration
   // Not a flag: set by skiff fork. Pods are reported as running, and node failures are ignored.

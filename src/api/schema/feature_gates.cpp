@@ -265,7 +265,7 @@ std::string dropped_warning(const GatedField& row) {
   const std::string reason = row.gate.empty()
                                  ? "its feature was removed from Kubernetes"
                                  : "the feature gate " + std::string(row.gate) +
-                                       " is disabled in Kubernetes " + kKubernetesVersion;
+                                       " is disabled in Kubernetes " + release().text();
   return std::string(row.type.substr(row.type.rfind('.') + 1)) + "." + std::string(row.field) +
          " was dropped: " + reason;
 }

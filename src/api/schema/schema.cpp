@@ -18,6 +18,8 @@ const Resource* first_resource(Match match) {
 
 }  // namespace
 
+Release release() { return kDefaultRelease; }
+
 const Field* Type::field(std::string_view wanted) const noexcept {
   for (const Field& f : fields)
     if (f.name == wanted) return &f;
@@ -30,7 +32,7 @@ const Subresource* Resource::subresource(std::string_view wanted) const noexcept
   return nullptr;
 }
 
-std::span<const Resource> resources() { return tables::resources; }
+std::span<const Resource> resources() { return tables::of(release()).resources; }
 
 const Resource* find_resource(std::string_view group, std::string_view version,
                               std::string_view plural) {
@@ -51,7 +53,7 @@ const Resource* storage_resource(std::string_view group, std::string_view plural
   return any ? find_resource(any->storage_group, any->storage_version, plural) : nullptr;
 }
 
-std::span<const Type* const> types() { return tables::types; }
+std::span<const Type* const> types() { return tables::of(release()).types; }
 
 const Type* find_type(std::string_view definition_name) {
   static const auto index = [] {

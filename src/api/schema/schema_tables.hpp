@@ -2,10 +2,20 @@
 #pragma once
 
 #include "skiff/api/schema.hpp"
+#include "skiff/api/version.hpp"
 
 namespace skiff::api::tables {
 
-extern const std::span<const Resource> resources;
-extern const std::span<const Type* const> types;
+struct ReleaseTables {
+  Release release;
+  std::span<const Resource> resources;
+  std::span<const Type* const> types;
+};
+
+extern const std::span<const ReleaseTables> releases;  // from kOldestRelease to kNewestRelease
+
+inline const ReleaseTables& of(Release release) {
+  return releases[static_cast<std::size_t>(release.minor - kOldestRelease.minor)];
+}
 
 }  // namespace skiff::api::tables

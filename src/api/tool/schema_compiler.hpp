@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <limits>
 #include <map>
 #include <optional>
 #include <string>
@@ -26,6 +27,14 @@ struct Line {
   std::string text;  // of a `-- description` line
 };
 
+// The Kubernetes releases that have something, as minor versions. Both ends are included.
+struct Releases {
+  int first = 0;
+  int last = std::numeric_limits<int>::max();
+
+  bool contain(int minor) const { return first <= minor && minor <= last; }
+};
+
 struct FieldDef {
   std::string name;
   std::string type;  // as written, without `?` and `!`
@@ -37,6 +46,8 @@ struct FieldDef {
   std::map<std::string, std::string> attributes;  // `min(0)` -> {"min", "0"}
   std::string description;
   std::string package;  // names in `type` are looked up here
+  Releases releases;
+  Releases optional_in;  // limits the attribute `optional`
   std::string where;
 };
 
@@ -47,6 +58,7 @@ struct TypeDef {
   std::string description;
   std::vector<FieldDef> fields;
   std::string where;
+  Releases releases = {};
 };
 
 struct SubDef {
@@ -74,6 +86,7 @@ struct ResourceDef {
   std::vector<SubDef> subresources;
   std::vector<ColumnDef> columns;
   std::string where;
+  Releases releases = {};
 };
 
 struct Package {
@@ -84,6 +97,7 @@ struct Package {
 };
 
 struct Schema {
+  std::vector<int> releases;  // minor versions, ascending
   std::map<std::string, Package> packages;
   std::map<std::string, std::vector<std::string>> enums;  // by "package.Name"
   std::map<std::string, std::size_t> type_index;          // by "package.Name"
@@ -99,7 +113,7 @@ struct Schema {
 Schema parse(const std::vector<std::string>& files);
 // Replaces inlined members by those of the type they name, and adds list types.
 void expand(Schema& schema);
-// The tables as C++.
+// The tables of all releases as C++.
 std::string generate(const Schema& schema);
 // The header with the typed views of one package.
 std::string generate_views(const Schema& schema, const std::string& package);

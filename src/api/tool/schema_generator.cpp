@@ -1,6 +1,5 @@
 // Generates C++ tables from the parsed schema.
 #include <algorithm>
-#include <functional>
 #include <set>
 
 #include "schema_compiler.hpp"
@@ -36,62 +35,101 @@ class Generator {
   explicit Generator(const Schema& schema) : schema_(schema) {}
 
   std::string run() {
-    collect_used();
-    std::string fields, types, type_list;
-    std::size_t first = 0;
-    for (std::size_t i = 0; i < used_.size(); ++i) {
-      const TypeDef& t = *used_[i];
-      for (const FieldDef& f : t.fields) fields += "    " + field(f) + ",\n";
-      types += "    {.name = " + literal(definition_name(t)) +
-               ", .fields = " + slice("kFields", first, t.fields.size()) +
-               text(".description", t.description) + (t.atomic ? ", .atomic = true" : "") + "},\n";
-      type_list += " &kTypes[" + std::to_string(i) + "],";
-      first += t.fields.size();
-    }
-    std::string resources = resources_table();
+    std::string releases;
+    for (const int release : schema_.releases) releases += add_release(release);
     std::string out =
         "// Made by schema_compiler from src/api/schema; not to be edited.\n"
         "#include \"schema/schema_tables.hpp\"\n\n"
         "namespace skiff::api::tables {\n"
         "using namespace std::string_view_literals;\n"
         "extern const Field kFields[" +
-        std::to_string(first) + "];\nextern const Type kTypes[" + std::to_string(used_.size()) +
-        "];\nconstexpr std::string_view kStrings[] = {\n";
+        std::to_string(field_count_) + "];\nextern const Type kTypes[" +
+        std::to_string(variants_.size()) + "];\nconstexpr std::string_view kStrings[] = {\n";
     for (const auto& s : strings_) out += "    " + literal(s) + ",\n";
-    out += "};\nconstinit const Field kFields[] = {\n" + fields +
-           "};\nconstinit const Type kTypes[] = {\n" + types;
-    out += "};\nconstinit const Type* const kTypeList[] = {" + type_list + "};\n";
-    out += resources + "}  // namespace skiff::api::tables\n";
-    return out;
+    return out + "};\nconstinit const Field kFields[] = {\n" + fields_ +
+           "};\nconstinit const Type kTypes[] = {\n" + types_ + "};\n" + release_tables_ +
+           "constinit const ReleaseTables kReleases[] = {\n" + releases +
+           "};\nconstinit const std::span<const ReleaseTables> releases{kReleases};\n"
+           "}  // namespace skiff::api::tables\n";
   }
 
  private:
-  // Types that resources (or nothing but a caller by name, in package meta) can reach, in the order
-  // they are written.
-  void collect_used() {
-    std::set<std::string> seen;
-    std::function<void(const std::string&)> reach = [&](const std::string& full) {
-      if (!seen.insert(full).second) return;
-      for (const FieldDef& f : schema_.types[schema_.type_index.at(full)].fields) {
-        Shape s = shape(f.package, f.type, f.where);
-        if (!s.type.empty()) reach(s.type);
-      }
-    };
-    for (const TypeDef& t : schema_.types)
-      if (t.package == "meta") reach("meta." + t.name);
-    for (const ResourceDef& r : schema_.resources) {
-      reach(schema_.resolve(r.package, r.kind, r.where));
-      if (schema_.type_index.contains(r.package + "." + r.kind + "List"))
-        reach(r.package + "." + r.kind + "List");
-      for (const SubDef& s : r.subresources)
-        if (!s.type.empty()) reach(schema_.resolve(r.package, s.type, r.where));
-    }
+  using Names = std::set<std::string>;  // "package.Name"
+
+  // Adds the tables of a release, and returns its row of kReleases. A type that is the same in an
+  // earlier release, with all that it contains, is shared with that release.
+  std::string add_release(int release) {
+    release_ = release;
+    index_.clear();
+    const Names used = used_types();
+    std::vector<const TypeDef*> added;
+    std::string type_list;
     for (const TypeDef& t : schema_.types) {
-      std::string full = t.package + "." + t.name;
-      if (!seen.contains(full)) continue;
-      index_[full] = used_.size();
-      used_.push_back(&t);
+      const std::string full = t.package + "." + t.name;
+      if (!used.contains(full)) continue;
+      const auto [variant, is_new] = variants_.emplace(signature(full), variants_.size());
+      index_[full] = variant->second;
+      if (is_new) added.push_back(&t);
+      type_list += " &kTypes[" + std::to_string(variant->second) + "],";
     }
+    for (const TypeDef* t : added) add_type(*t);
+    const std::string minor = std::to_string(release);
+    release_tables_ += "namespace v" + minor + " {\nconstinit const Type* const kTypeList[] = {" +
+                       type_list + "};\n" + resources_table() + "}\n";
+    return "    {{" + minor + "}, v" + minor + "::kResources, v" + minor + "::kTypeList},\n";
+  }
+
+  void add_type(const TypeDef& t) {
+    const std::size_t first = field_count_;
+    for (const FieldDef& f : t.fields) {
+      if (!f.releases.contain(release_)) continue;
+      fields_ += "    " + field(f) + ",\n";
+      ++field_count_;
+    }
+    types_ += "    {.name = " + literal(definition_name(t)) +
+              ", .fields = " + slice("kFields", first, field_count_ - first) +
+              text(".description", t.description) + (t.atomic ? ", .atomic = true" : "") + "},\n";
+  }
+
+  const TypeDef& type_named(const std::string& full) const {
+    return schema_.types[schema_.type_index.at(full)];
+  }
+
+  // Adds a type and the types that it contains in the current release.
+  void reach(const std::string& full, Names& seen) const {
+    if (!seen.insert(full).second) return;
+    for (const FieldDef& f : type_named(full).fields) {
+      if (!f.releases.contain(release_)) continue;
+      if (const Shape s = shape(f.package, f.type, f.where); !s.type.empty()) reach(s.type, seen);
+    }
+  }
+
+  // Equal for two releases if nothing in the type, or below it, differs between them.
+  std::string signature(const std::string& full) const {
+    Names contained;
+    reach(full, contained);
+    std::string out = full + " ";
+    for (const std::string& name : contained) {
+      for (const FieldDef& f : type_named(name).fields)
+        out += !f.releases.contain(release_) ? '-' : f.optional_in.contain(release_) ? 'o' : '+';
+    }
+    return out;
+  }
+
+  // The types that resources can reach, and those of package meta, which callers find by name.
+  Names used_types() const {
+    Names used;
+    for (const TypeDef& t : schema_.types)
+      if (t.package == "meta" && t.releases.contain(release_)) reach("meta." + t.name, used);
+    for (const ResourceDef& r : schema_.resources) {
+      if (!r.releases.contain(release_)) continue;
+      reach(schema_.resolve(r.package, r.kind, r.where), used);
+      if (schema_.type_index.contains(r.package + "." + r.kind + "List"))
+        reach(r.package + "." + r.kind + "List", used);
+      for (const SubDef& s : r.subresources)
+        if (!s.type.empty()) reach(schema_.resolve(r.package, s.type, r.where), used);
+    }
+    return used;
   }
 
   std::string definition_name(const TypeDef& t) const {
@@ -146,8 +184,8 @@ class Generator {
     if (a.contains("immutable")) out += ", .immutable = true";
     if (f.pointer) out += ", .has_pointer = true";
     if (f.always) out += ", .always = true";
-    if (a.contains("optional")) out += ", .optional = true";
-    for (const std::string flag : {"atomic", "granular", "replace", "unchecked"})
+    if (a.contains("optional") && f.optional_in.contain(release_)) out += ", .optional = true";
+    for (const std::string flag : {"atomic", "granular", "replace", "unchecked", "removed"})
       if (a.contains(flag)) out += ", ." + flag + " = true";
     if (f.number) out += ", .number = " + std::to_string(f.number);
     if (f.embedded_in[0])
@@ -161,6 +199,7 @@ class Generator {
     if (a.contains("retain-keys")) out += ", .retain_keys = true";
     if (!s.enumeration.empty()) out += ", .enums = " + string_span(schema_.enums.at(s.enumeration));
     out += text(".format", value("format")) + text(".default_json", value("default"));
+    out += text(".gates", value("gate"));
     if (a.contains("min")) out += ", .minimum = " + a.at("min");
     if (a.contains("max")) out += ", .maximum = " + a.at("max");
     std::string description = f.description;
@@ -204,6 +243,7 @@ class Generator {
     std::string subs, columns, resources;
     std::size_t sub_count = 0, column_count = 0;
     for (const ResourceDef& r : schema_.resources) {
+      if (!r.releases.contain(release_)) continue;
       const Package& p = schema_.packages.at(r.package);
       auto value = [&](const char* name, std::string fallback) {
         return r.attributes.contains(name) ? r.attributes.at(name) : fallback;
@@ -235,14 +275,15 @@ class Generator {
     }
     return "constinit const Subresource kSubresources[] = {\n" + subs +
            "};\nconstexpr Column kColumns[] = {\n" + columns +
-           "};\nconstinit const Resource kResources[] = {\n" + resources +
-           "};\nconst std::span<const Resource> resources{kResources};\n"
-           "constinit const std::span<const Type* const> types{kTypeList};\n";
+           "};\nconstinit const Resource kResources[] = {\n" + resources + "};\n";
   }
 
   const Schema& schema_;
-  std::vector<const TypeDef*> used_;
-  std::map<std::string, std::size_t> index_;
+  int release_ = 0;                              // the minor version that is being generated
+  std::map<std::string, std::size_t> index_;     // of kTypes, by name, in that release
+  std::map<std::string, std::size_t> variants_;  // of kTypes, by signature
+  std::size_t field_count_ = 0;
+  std::string fields_, types_, release_tables_;
   std::vector<std::string> strings_;
   std::map<std::vector<std::string>, std::size_t> spans_;
 };

@@ -13,8 +13,9 @@ namespace {
 
 // Attributes a field may carry; anything else is a typing error.
 const std::set<std::string> kFieldAttributes = {
-    "map", "set", "atomic", "merge",    "retain-keys", "required", "default",  "immutable",
-    "min", "max", "format", "optional", "granular",    "replace",  "unchecked"};
+    "map",      "set",       "atomic",    "merge", "retain-keys", "required",
+    "default",  "immutable", "min",       "max",   "format",      "optional",
+    "granular", "replace",   "unchecked", "gate",  "removed"};
 const std::set<std::string> kResourceAttributes = {"singular", "short",    "categories",
                                                    "verbs",    "volatile", "stored"};
 
@@ -85,12 +86,29 @@ class Parser {
     resource_ = nullptr;
     description_ = nullptr;
     if (w[0] == "package") return package(w);
+    if (w[0] == "releases") {
+      for (std::size_t i = 1; i < w.size(); ++i) schema_.releases.push_back(minor_version(w[i]));
+      return;
+    }
     if (package_.empty()) fail(where_, "the file must begin with `package`");
     if (w.size() < 2) fail(where_, "a name must follow `" + w[0] + "`");
     if (w[0] == "enum") return enumeration(w);
     if (w[0] == "type") return type(w);
     if (w[0] == "resource") return resource(w);
     fail(where_, "`" + w[0] + "` is none of package, enum, type, resource");
+  }
+
+  int minor_version(const std::string& release) const {
+    if (release.size() != 4 || !release.starts_with("1.")) fail(where_, "no release: " + release);
+    return std::stoi(release.substr(2));
+  }
+
+  // Applies `word` if it is `since(RELEASE)` or `until(RELEASE)`.
+  bool limit(Releases& releases, const std::string& word) const {
+    const auto [name, value] = split_attribute(word);
+    if (name != "since" && name != "until") return false;
+    (name == "since" ? releases.first : releases.last) = minor_version(value);
+    return true;
   }
 
   void package(const std::vector<std::string>& w) {
@@ -112,7 +130,12 @@ class Parser {
   }
 
   void type(const std::vector<std::string>& w) {
-    TypeDef t{package_, w[1], w.size() > 2 && w[2] == "atomic", "", {}, where_};
+    TypeDef t{package_, w[1], false, "", {}, where_};
+    for (std::size_t i = 2; i < w.size(); ++i) {
+      if (limit(t.releases, w[i])) continue;
+      if (w[i] != "atomic") fail(where_, "unknown: " + w[i]);
+      t.atomic = true;
+    }
     if (!schema_.type_index.emplace(package_ + "." + w[1], schema_.types.size()).second)
       fail(where_, "type twice: " + w[1]);
     schema_.types.push_back(std::move(t));
@@ -125,6 +148,7 @@ class Parser {
       fail(where_, "write `resource PLURAL KIND namespaced|cluster ...`");
     ResourceDef r{package_, w[1], w[2], w[3] == "namespaced", {}, {}, {}, where_};
     for (std::size_t i = 4; i < w.size(); ++i) {
+      if (limit(r.releases, w[i])) continue;
       auto attribute = split_attribute(w[i]);
       if (!kResourceAttributes.contains(attribute.first)) fail(where_, "unknown: " + w[i]);
       r.attributes.insert(std::move(attribute));
@@ -156,8 +180,13 @@ class Parser {
         f.number = std::stoi(w[i].substr(1));
         continue;
       }
+      if (limit(f.releases, w[i])) continue;
       auto attribute = split_attribute(w[i]);
       if (!kFieldAttributes.contains(attribute.first)) fail(where_, "unknown: " + w[i]);
+      if (attribute.first == "optional" && !attribute.second.empty() &&
+          !limit(f.optional_in, attribute.second)) {
+        fail(where_, "unknown: " + w[i]);
+      }
       f.attributes.insert(std::move(attribute));
     }
     type_->fields.push_back(std::move(f));

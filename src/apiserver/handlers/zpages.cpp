@@ -51,7 +51,7 @@ Value statusz_fields(const ZPages::Component& component, WallTime now) {
   fields.set("uptimeSeconds", std::max<std::int64_t>(uptime.count(), 0));
   fields.set("goVersion", "");
   fields.set("binaryVersion", api::git_version().substr(1));
-  fields.set("emulationVersion", api::kKubernetesVersion);
+  fields.set("emulationVersion", api::release().text());
   fields.set("paths", Value::array());
   for (const std::string& path : component.paths) fields.member("paths").push_back(path);
   return fields;

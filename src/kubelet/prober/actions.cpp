@@ -92,7 +92,7 @@ Task<Result<void>> check_grpc_health(std::string host, std::uint16_t port, std::
   SKIFF_CO_CHECK(co_await connect(&socket, host, port));
   grpc::CallHeaders headers;
   headers.authority = host_port(host, port);
-  headers.user_agent = std::string("kube-probe/") + api::kKubernetesVersion;
+  headers.user_agent = "kube-probe/" + api::release().text();
   auto calling =
       grpc::call_over_tcp(std::move(socket), std::move(headers), "/grpc.health.v1.Health/Check",
                           grpc::Message().text(1, service).take());

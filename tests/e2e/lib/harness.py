@@ -28,7 +28,7 @@ import slowdown
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 SKIP = 77
 # The Kubernetes release that skiff implements, as MAJOR.MINOR.
-KUBERNETES = (ROOT / "include/skiff/api/version.hpp").read_text().split('kKubernetesVersion[] = "')[1].split('"')[0]
+KUBERNETES = "1." + (ROOT / "include/skiff/api/version.hpp").read_text().split("kDefaultRelease{")[1].split("}")[0]
 # The release of kubectl that the tests use unless they ask for another.
 KUBECTL = os.environ.get("SKIFF_KUBECTL", KUBERNETES)
 # "address" or "thread" if the binary is a sanitizer build, which cannot run under memory limits.
