@@ -35,6 +35,34 @@ function(skiff_add_unity_sources name)
   endforeach()
 endfunction()
 
+add_custom_target(skiff_schema)  # all generated views and editors
+
+# Compiles each PACKAGE.schema in the folder of a feature to skiff/NAME/views/PACKAGE.hpp and
+# skiff/NAME/editors/PACKAGE.hpp (src/api/schema/README.md).
+function(skiff_add_feature_schemas name root)
+  file(GLOB schemas CONFIGURE_DEPENDS ${root}/*.schema)
+  if(NOT schemas)
+    return()
+  endif()
+  get_target_property(compiler skiff_api SKIFF_SCHEMA_COMPILER)
+  get_target_property(imports skiff_api SKIFF_SCHEMAS)
+  set(directory ${CMAKE_BINARY_DIR}/generated/include/skiff/${name})
+  file(MAKE_DIRECTORY ${directory}/views ${directory}/editors)
+  set(headers)
+  foreach(schema IN LISTS schemas)
+    cmake_path(GET schema STEM package)
+    list(APPEND headers ${directory}/views/${package}.hpp ${directory}/editors/${package}.hpp)
+  endforeach()
+  add_custom_command(OUTPUT ${headers}
+    COMMAND ${compiler} --feature ${name} ${directory} ${schemas} --imports ${imports}
+    DEPENDS ${compiler} ${schemas} ${imports}
+    COMMENT "Compiling the schema of ${name}")
+  add_custom_target(skiff_${name}_schema DEPENDS ${headers})
+  add_dependencies(skiff_${name}_schema skiff_api_schema)  # which builds the compiler
+  add_dependencies(skiff_${name} skiff_${name}_schema)
+  add_dependencies(skiff_schema skiff_${name}_schema)
+endfunction()
+
 function(skiff_module name)
   cmake_parse_arguments(ARG "FEATURE;COLD" "" "MODULES;LIBS" ${ARGN})
   if(SKIFF_SANITIZER STREQUAL "address" AND NOT name MATCHES "^(base|http|api)$")
@@ -59,6 +87,9 @@ function(skiff_module name)
   target_include_directories(skiff_${name} PUBLIC ${CMAKE_SOURCE_DIR}/include PRIVATE ${root})
   list(TRANSFORM ARG_MODULES PREPEND skiff_)
   target_link_libraries(skiff_${name} PUBLIC ${ARG_LIBS} ${ARG_MODULES})
+  if(ARG_FEATURE)
+    skiff_add_feature_schemas(${name} ${root})
+  endif()
   set(separate)
   include(${root}/module.cmake OPTIONAL)
 

@@ -4,7 +4,7 @@ set(schema_groups meta core apiregistration apps events authentication authoriza
     node discovery flowcontrol resource storagemigration metrics)
 list(TRANSFORM schema_groups PREPEND ${CMAKE_SOURCE_DIR}/src/api/schema/ OUTPUT_VARIABLE schema_files)
 list(TRANSFORM schema_files APPEND .schema)
-set(unserved_groups admission common config gateway helm k3s)
+set(unserved_groups admission common config)
 list(TRANSFORM unserved_groups REPLACE ".+" "${CMAKE_SOURCE_DIR}/src/api/schema/unserved/\\0.schema"
     OUTPUT_VARIABLE unserved_files)
 
@@ -34,8 +34,11 @@ add_custom_command(OUTPUT ${schema_tables} ${views}
   COMMAND ${schema_compiler} ${schema_tables} ${views_dir} ${schema_files} --unserved ${unserved_files}
   DEPENDS ${schema_compiler} ${schema_files} ${unserved_files}
   COMMENT "Compiling the API schema")
-add_custom_target(skiff_schema DEPENDS ${schema_tables})
-add_dependencies(skiff_api skiff_schema)
+add_custom_target(skiff_api_schema DEPENDS ${schema_tables})
+add_dependencies(skiff_api skiff_api_schema)
+add_dependencies(skiff_schema skiff_api_schema)
+# For skiff_add_feature_schemas().
+set_target_properties(skiff_api PROPERTIES SKIFF_SCHEMA_COMPILER ${schema_compiler} SKIFF_SCHEMAS "${schema_files}")
 target_sources(skiff_api PRIVATE ${schema_tables} ${views})
 target_include_directories(skiff_api PUBLIC ${CMAKE_BINARY_DIR}/generated/include)
 

@@ -7,8 +7,7 @@
 #include <set>
 
 #include "shared_parts.hpp"
-#include "skiff/base/memory.hpp"
-#include "skiff/base/time_limit.hpp"
+#include "skiff/base/step_limit.hpp"
 
 namespace skiff::api {
 namespace {
@@ -16,7 +15,8 @@ namespace {
 // Below this many levels documents are released by plain recursion.
 constexpr unsigned kReleaseDepth = 200;
 
-// The heap memory of one value without that of its children, for the AllocationLimit.
+// The heap memory of one value without that of its children, for the StepLimit. Nearly every
+// long computation on documents builds values, so charging them also lets it be ended in time.
 constexpr std::size_t kAllocation = 48;
 std::size_t own_bytes(std::string_view text) { return kAllocation + text.size(); }
 std::size_t own_bytes(const std::vector<Value>& items) {
@@ -26,12 +26,6 @@ std::size_t own_bytes(const std::vector<Member>& members) {
   std::size_t bytes = kAllocation + members.size() * sizeof(Member);
   for (const Member& m : members) bytes += m.name.size();
   return bytes;
-}
-
-// Nearly every long computation on documents builds values, so this is where it can be ended.
-void charge_value(std::size_t bytes) {
-  TimeLimit::check();
-  AllocationLimit::charge(bytes);
 }
 
 const Value& shared_null() noexcept {
@@ -91,7 +85,7 @@ struct Value::Members {
   }
 
   Value& append(std::string_view key) {
-    charge_value(sizeof(Member) + key.size());
+    StepLimit::charge(sizeof(Member) + key.size());
     list.push_back({Name(key), Value()});
     if (Index* current = index.load(std::memory_order_relaxed)) {
       if (current->size() + 1 == list.size()) {
@@ -137,13 +131,13 @@ struct Value::Members {
 Value share_object(const Value& object) { return add_owner(object); }
 
 Value::Value(std::string_view s) : Value() {
-  charge_value(own_bytes(s));
+  StepLimit::charge(own_bytes(s));
   data_.string = new std::string(s);
   type_ = Type::string;
 }
 
 Value::Value(std::string s) : Value() {
-  charge_value(own_bytes(s));
+  StepLimit::charge(own_bytes(s));
   data_.string = new std::string(std::move(s));
   type_ = Type::string;
 }
@@ -151,15 +145,15 @@ Value::Value(std::string s) : Value() {
 Value::Value(const Value& other) : Value() {
   switch (other.type_) {
     case Type::string:
-      charge_value(own_bytes(*other.data_.string));
+      StepLimit::charge(own_bytes(*other.data_.string));
       data_.string = new std::string(*other.data_.string);
       break;
     case Type::array:
-      charge_value(own_bytes(*other.data_.array));
+      StepLimit::charge(own_bytes(*other.data_.array));
       data_.array = new std::vector<Value>(*other.data_.array);
       break;
     case Type::object:
-      charge_value(own_bytes(other.data_.object->list));
+      StepLimit::charge(own_bytes(other.data_.object->list));
       data_.object = new Members(other.data_.object->list);
       break;
     default:
@@ -169,7 +163,7 @@ Value::Value(const Value& other) : Value() {
 }
 
 Value Value::array(std::vector<Value> items) {
-  charge_value(own_bytes(items));
+  StepLimit::charge(own_bytes(items));
   Value v;
   v.data_.array = new std::vector<Value>(std::move(items));
   v.type_ = Type::array;
@@ -177,7 +171,7 @@ Value Value::array(std::vector<Value> items) {
 }
 
 Value Value::object(std::vector<Member> members) {
-  charge_value(own_bytes(members));
+  StepLimit::charge(own_bytes(members));
   Value v;
   v.data_.object = new Members(std::move(members));
   v.type_ = Type::object;
@@ -203,7 +197,7 @@ Value Value::object(std::initializer_list<Entry> members) {
 void Value::release(unsigned level) noexcept {
   const Type type = std::exchange(type_, Type::null);
   if (type == Type::string) {
-    AllocationLimit::refund(own_bytes(*data_.string));
+    StepLimit::refund(own_bytes(*data_.string));
     delete data_.string;
   } else if (type == Type::array || (type == Type::object && !data_.object->release_if_shared())) {
     if (level == kReleaseDepth) {
@@ -215,13 +209,13 @@ void Value::release(unsigned level) noexcept {
       for (Value& v : *data_.array) {
         if (v.type_ >= Type::string) v.release(level + 1);
       }
-      AllocationLimit::refund(own_bytes(*data_.array));
+      StepLimit::refund(own_bytes(*data_.array));
       delete data_.array;
     } else {
       for (Member& m : data_.object->list) {
         if (m.value.type_ >= Type::string) m.value.release(level + 1);
       }
-      AllocationLimit::refund(own_bytes(data_.object->list));
+      StepLimit::refund(own_bytes(data_.object->list));
       delete data_.object;
     }
   }
@@ -280,7 +274,7 @@ std::vector<Value>& Value::mutable_items() {
 }
 
 Value& Value::push_back(Value v) {
-  charge_value(sizeof(Value));
+  StepLimit::charge(sizeof(Value));
   return mutable_items().emplace_back(std::move(v));
 }
 

@@ -98,11 +98,6 @@ void MemoryMonitor::measure_free_heap() {
   next_heap_ = ended + std::min<Duration>(kHeapPauseFactor * (ended - began), 10s);
 }
 
-AllocationLimit::AllocationLimit(std::size_t bytes) noexcept
-    : limit_(bytes), outer_(std::exchange(current_, this)) {}
-
-void AllocationLimit::exceeded() { throw Exceeded(); }
-
 Error low_memory_error() {
   auto details = std::make_shared<ErrorDetails>();
   details->retry_after_seconds = 1;

@@ -7,7 +7,7 @@
 #include "fiber_annotations.hpp"
 #include "skiff/base/memory.hpp"
 #include "skiff/base/scope_exit.hpp"
-#include "skiff/base/time_limit.hpp"
+#include "skiff/base/step_limit.hpp"
 #include "watched_step.hpp"
 
 namespace skiff {
@@ -253,14 +253,14 @@ Result<void> offload_step(StepOutput output, Result<void> (*call)(void*), void* 
     in_step = true;
     const ScopeExit leave([] { in_step = false; });
     try {
-      const AllocationLimit allocations(bytes);
+      const StepLimit step_limit(bytes);
       result = call(step);
-    } catch (const AllocationLimit::Exceeded&) {
+    } catch (const StepLimit::OutOfMemory&) {
       result = low_on_memory ? low_memory_error()
                              : Error{Code::too_large,
                                      fmt::format("the request needs more than {} MiB of memory; {}",
                                                  bytes / kMiB, remedy)};
-    } catch (const TimeLimit::Exceeded&) {
+    } catch (const StepLimit::OutOfTime&) {
       timed_out = true;
     }
   };

@@ -6,8 +6,8 @@
 #include <csignal>
 
 #include "skiff/base/clock.hpp"
+#include "skiff/base/step_limit.hpp"
 #include "skiff/base/text.hpp"
-#include "skiff/base/time_limit.hpp"
 #include "skiff/base/unique_fd.hpp"
 #include "stack_dump.hpp"
 #include "watched_step.hpp"
@@ -52,7 +52,7 @@ std::atomic<bool> steps_have_watchdog = false;  // NOLINT
 
 }  // namespace
 
-WatchedStep::WatchedStep(StepOutput output) : output_(output), expired_(TimeLimit::expired_) {
+WatchedStep::WatchedStep(StepOutput output) : output_(output), expired_(StepLimit::expired_) {
   ::pthread_getcpuclockid(thread_, &clock_);
   cpu_at_start_ = cpu_time(clock_);
   const std::lock_guard lock(watched_mutex);

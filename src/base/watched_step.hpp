@@ -27,7 +27,7 @@ class WatchedStep {
   void inspect(Duration timeout, Duration period);
 
   StepOutput output_;
-  std::atomic<bool>& expired_;  // of the worker's TimeLimit
+  std::atomic<bool>& expired_;  // of the worker's StepLimit
   pthread_t thread_ = ::pthread_self();
   pid_t id_ = ::gettid();
   clockid_t clock_{};

@@ -25,11 +25,21 @@
 namespace skiff::process {
 namespace {
 
-constexpr std::array<std::string_view, 12> kComponents = {
-    "scheduler", "controllers", "kubelet",   "network",       "proxy",          "dns",
-    "ingress",   "helm",        "servicelb", "local-storage", "metrics-server", "network-policy"};
+constexpr std::array<std::string_view, 11> kComponents = {
+    "scheduler", "controllers", "kubelet",       "network",        "proxy",         "dns",
+    "ingress",   "servicelb",   "local-storage", "metrics-server", "network-policy"};
 constexpr std::array<std::string_view, 5> kAgentComponents = {"network", "proxy", "dns", "ingress",
                                                               "network-policy"};
+
+// The names that features add to those of --disable.
+std::vector<std::string> feature_components(const ServerOptions& o) {
+  std::vector<std::string> names;
+  for (const auto& feature : o.features) {
+    if (std::string name = feature->component_name(); !name.empty())
+      names.push_back(std::move(name));
+  }
+  return names;
+}
 
 void add_workload_flags(cli::Flags& f, ServerOptions& o) {
   f.group("Scheduling and autoscaling");
@@ -89,10 +99,14 @@ void add_flags(cli::Flags& f, ServerOptions& o) {
   f.add("config", &o.config, "FILE",
         "YAML configuration file whose keys are flag names without the leading dashes; "
         "FILE.d/*.yaml override it, and variables such as SKIFF_DATA_DIR override both");
+  std::string of_features;
+  for (const std::string& name : feature_components(o)) of_features += name + ", ";
   f.add("disable", &o.disable, "COMPONENT,...",
         "components to disable: scheduler, controllers, kubelet, network, proxy, dns (or coredns), "
-        "ingress (or traefik), helm, servicelb, local-storage, metrics-server, network-policy "
-        "(NetworkPolicy enforcement)");
+        "ingress (or traefik), " +
+            of_features +
+            "servicelb, local-storage, metrics-server, network-policy "
+            "(NetworkPolicy enforcement)");
   f.add("log-level", &o.log_level, "LEVEL", "log level: debug, info (default), warn, error or off");
   f.add("help", &o.help, "", "show this help", 'h');
   f.group("API server");
@@ -333,7 +347,10 @@ Result<void> check(ServerOptions& o) {
   }
   o.autoscaler_interval = *period;
   SKIFF_CHECK(check_builtins(o));
-  return check_node(o, kComponents);
+  std::vector<std::string_view> components(kComponents.begin(), kComponents.end());
+  const std::vector<std::string> of_features = feature_components(o);
+  components.insert(components.end(), of_features.begin(), of_features.end());
+  return check_node(o, components);
 }
 
 Result<void> check_agent(ServerOptions& o) {

@@ -13,6 +13,7 @@
 #include "skiff/base/activity.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/pacer.hpp"
 #include "skiff/client/typed_informer.hpp"
 #include "skiff/linux/host_changes.hpp"
 #include "skiff/linux/nft_drift.hpp"
@@ -305,14 +306,12 @@ Task<void> Proxy::State::update_services() {
     t.set_local_node(local_node);
   }
   large_endpoints = 0;
-  std::size_t since_yield = 0;
+  YieldCounter updated_endpoints(kLargeService);
   const std::set<NamespacedName> keys = std::exchange(dirty, {});
   for (const NamespacedName& key : keys) {
     const std::size_t endpoints = co_await update_service(&key);
     if (endpoints > kLargeService) large_endpoints += endpoints;
-    if ((since_yield += endpoints) <= kLargeService) continue;
-    since_yield = 0;
-    co_await yield();
+    if (updated_endpoints.add(endpoints)) co_await yield();
   }
   first_sync = false;
 }

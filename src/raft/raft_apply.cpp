@@ -2,6 +2,7 @@
 // the Raft log.
 #include "raft_log.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/pacer.hpp"
 
 namespace skiff::raft {
 
@@ -10,19 +11,19 @@ using store::Record;
 namespace {
 
 constexpr Duration kInnerRetryDelay = std::chrono::seconds(2);
-constexpr int kEntriesPerIteration = 64;
+constexpr std::size_t kEntriesPerIteration = 64;
 
 }  // namespace
 
 Task<void> RaftLogImpl::apply_loop() {
-  int applied_count = 0;
+  YieldCounter entries(kEntriesPerIteration);
   co_await yield();  // do not notify the store before replay() returns
   for (;;) {
     const bool applied = co_await apply_one();
     if (applied) {
       send_due_reports();
       start_flush();
-      if (++applied_count % kEntriesPerIteration == 0) co_await yield();
+      if (entries.add()) co_await yield();
       continue;
     }
     after_event();

@@ -1,10 +1,11 @@
 #include "builtins.hpp"
 
-#include "skiff/api/helpers/builtins.hpp"
 #include "skiff/api/views/discovery.hpp"
 #include "skiff/api/views/storage.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/feature/builtin_objects.hpp"
+#include "skiff/wellknown/local_path.hpp"
+#include "skiff/wellknown/local_path_class.hpp"
 
 namespace skiff::server {
 namespace builtins {
@@ -38,10 +39,11 @@ Task<Result<void>> sync_dns(client::Client* client, std::string addresses) {
 // The provisioner keeps running without its class, so that existing volumes can be deleted.
 Task<Result<void>> sync_storage_class(client::Client* client, bool enabled) {
   const Ref classes{"storage.k8s.io", "v1", "storageclasses"};
-  Value document = api::local_path_class();
+  Value document = wellknown::local_path_class();
   const Ref ref = classes.of(document);
   const ObjectPredicate is_builtin = [](const api::Object& o) {
-    return api::storagev1::StorageClass(o.root()).provisioner() == api::kLocalPathProvisioner;
+    return api::storagev1::StorageClass(o.root()).provisioner() ==
+           wellknown::local_path::kProvisioner;
   };
   if (!enabled) co_return co_await remove_builtin_object(client, ref, is_builtin);
   Result<ObjectPtr> present = co_await client->get(ref);

@@ -254,6 +254,7 @@ class Server {
     o.tokens = tokens_.get();
     if (options_.disabled("metrics-server")) o.disabled_groups.insert("metrics.k8s.io");
     SKIFF_TRY(o.admission, process::admission_settings(*options_.access));
+    for (const auto& feature : options_.features) feature->extend_registry(o.extensions);
     return o;
   }
 

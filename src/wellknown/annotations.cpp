@@ -2,7 +2,6 @@
 #include "skiff/api/view.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/wellknown/autonomous_node.hpp"
-#include "skiff/wellknown/gateway_crds.hpp"
 #include "skiff/wellknown/reserved_ports.hpp"
 #include "skiff/wellknown/simulated_node.hpp"
 
@@ -30,12 +29,6 @@ std::vector<ReservedPort> reserved_ports(const api::Value& node) {
     }
   }
   return out;
-}
-
-// Upstream's CRDs name a pull request in this annotation, and the built-in ones the repository.
-bool is_builtin_gateway_crd(const api::Value& crd) {
-  return api::ObjectView(crd).annotations()["api-approved.kubernetes.io"] ==
-         "https://github.com/kubernetes-sigs/gateway-api";
 }
 
 }  // namespace skiff::wellknown

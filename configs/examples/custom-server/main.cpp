@@ -2,6 +2,7 @@
 #include <skiff/api/editors/core.hpp>
 #include <skiff/commands/dispatch.hpp>
 #include <skiff/controllers/controller.hpp>
+#include <skiff/registry/extensions.hpp>
 #include <skiff/scheduler/scheduler.hpp>
 #include <skiff/simulated/feature.hpp>
 
@@ -58,13 +59,18 @@ class ExampleFeature final : public Feature {
     };
   }
 
-  // The controller acts as the ServiceAccount kube-system/node-annotator, which needs a role.
+  // The controller acts as the ServiceAccount kube-system/node-annotator.
   Result<void> add_controllers(const process::ServerOptions&, Controllers& out) const override {
     out.push_back(
         {.name = "node-annotator", .account = "node-annotator", .make = [](controllers::Context c) {
            return std::make_unique<NodeAnnotator>(c);
          }});
     return {};
+  }
+
+  void extend_registry(registry::Extensions& registry) const override {
+    registry.allow_controller("node-annotator",
+                              {{.verbs = {"update"}, .api_groups = {""}, .resources = {"pods"}}});
   }
 };
 

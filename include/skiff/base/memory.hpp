@@ -1,11 +1,10 @@
-// How much memory the process may use and has left, and a limit on what one operation allocates.
+// How much memory the process may use and has left.
 // All sizes are in bytes. See docs/decisions/0026-memory-and-offloading.md.
 #pragma once
 
 #include <algorithm>
 #include <cstddef>
 #include <functional>
-#include <new>
 
 #include "skiff/base/clock.hpp"
 #include "skiff/base/unique_fd.hpp"
@@ -42,37 +41,6 @@ class MemoryMonitor {
   std::size_t limit_ = 0;
   std::size_t available_ = 0;
   std::size_t heap_free_ = 0, heap_used_ = 0;  // as of the last measure_free_heap()
-};
-
-// Limits the net size of the documents and text that the current thread builds while the object
-// exists. Code that can turn a small input into a large output reports it with charge(), which does
-// nothing outside such a scope. An inner scope replaces the outer one.
-//
-// Exceeded is thrown like any allocation failure, so only code without side effects belongs in the
-// scope, and it must not suspend.
-class AllocationLimit {
- public:
-  struct Exceeded : std::bad_alloc {};
-
-  explicit AllocationLimit(std::size_t bytes) noexcept;
-  ~AllocationLimit() { current_ = outer_; }
-  AllocationLimit(const AllocationLimit&) = delete;
-  AllocationLimit& operator=(const AllocationLimit&) = delete;
-
-  static void charge(std::size_t bytes) {
-    if (current_ != nullptr && (current_->used_ += bytes) > current_->limit_) exceeded();
-  }
-  static void refund(std::size_t bytes) noexcept {
-    if (current_ != nullptr) current_->used_ -= std::min(bytes, current_->used_);
-  }
-
- private:
-  [[noreturn]] static void exceeded();
-
-  static inline constinit thread_local AllocationLimit* current_ = nullptr;  // NOLINT
-  std::size_t limit_;
-  std::size_t used_ = 0;
-  AllocationLimit* outer_;
 };
 
 // Code::too_many_requests with a retry delay: the request may succeed once memory is released.

@@ -47,7 +47,7 @@ class OffloadPool {
 // is cancelled, the next offload() throws operation_aborted.
 Task<Result<void>> run_offloading(std::string flow, std::function<Result<void>()> function);
 
-// The kind of output of a step, which determines its AllocationLimit (memory.hpp).
+// The kind of output of a step, which determines the bytes of its StepLimit.
 enum class StepOutput : std::uint8_t {
   document,  // 1/16 of the memory limit, at most 128 MiB
   response,  // 1/4 of the memory limit

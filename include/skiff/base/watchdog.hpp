@@ -10,8 +10,8 @@
 //
 // Offloaded steps (offload.hpp) are measured in the same way. One that exceeds a third of the
 // timeout, or all of it for a response, has its stack logged and fails at its next
-// TimeLimit::check(). If it is still running after five times the timeout, the process ends with a
-// crash report.
+// StepLimit::check_time(). If it is still running after five times the timeout, the process ends
+// with a crash report.
 #pragma once
 
 #include <chrono>

@@ -78,6 +78,7 @@ std::unique_ptr<Controller> make_controller(Args&&... args) {
 struct ControllerDescriptor {
   std::string name;  // of its supervised component, and the source of its Events
   // Its ServiceAccount in kube-system, which has only the permissions that RBAC grants to it.
+  // See Feature::extend_registry().
   std::string account;
   // Called in the component's scope. Gets its informers, which have not started yet.
   std::function<std::unique_ptr<Controller>(Context)> make;

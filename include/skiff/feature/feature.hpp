@@ -20,7 +20,7 @@ namespace cli { class Flags; }
 namespace controllers { struct ControllerDescriptor; }
 namespace membership { class Encryption; struct Identity; }
 namespace process { struct ServerOptions; }
-namespace registry { class AdmissionPlugin; class Registry; }
+namespace registry { class AdmissionPlugin; class Registry; struct Extensions; }
 namespace scheduler { struct Options; }
 // clang-format on
 
@@ -71,6 +71,8 @@ class Feature {
   // The command line.
 
   virtual std::vector<Command> commands() const { return {}; }
+  // A name that `skiff server --disable` accepts, or "". See ServerOptions::disabled().
+  virtual std::string component_name() const { return {}; }
   // Adds flags of `skiff server` or `skiff agent`, after choosing their heading with group(). They
   // can also be set in the configuration file and the environment.
   virtual void add_flags(cli::Flags& /*flags*/, Role /*role*/) {}
@@ -87,6 +89,9 @@ class Feature {
                                        Controllers& /*controllers*/) const {
     return {};
   }
+  // Adds roles, such as those of the controllers' accounts. Do so even if the feature is disabled
+  // here, because other servers and nodes may run it.
+  virtual void extend_registry(registry::Extensions& /*registry*/) const {}
   // The registry is running. The plugins run after the built-in ones, and before policies, webhooks
   // and ResourceQuota.
   virtual void add_admission_plugins(const ServerContext& /*server*/,

@@ -129,9 +129,11 @@ struct ConnectionInfo {
   // Why a presented client certificate was rejected. The client may still authenticate by other
   // means.
   std::string client_certificate_error;
-  // Set only for the names in TlsServerOptions::request_certificate_for: the SNI name, and the
-  // client's certificates as PEM, leaf first. The client has the leaf's key; nothing else is known.
+  // The SNI name, in lower case. Set only on the ports of a TlsRouter, and for the names in
+  // TlsServerOptions::request_certificate_for.
   std::string server_name;
+  // The client's certificates as PEM, leaf first, if they were requested for that name. The client
+  // has the leaf's key; nothing else is known.
   std::string unverified_chain_pem;
 };
 

@@ -3,8 +3,8 @@
 
 #include "skiff/api/editor.hpp"
 #include "skiff/api/views/core.hpp"
-#include "skiff/api/views/gateway.hpp"
 #include "skiff/api/views/networking.hpp"
+#include "skiff/ingress/views/gateway.hpp"
 
 namespace skiff::ingress {
 

@@ -30,6 +30,7 @@
 #include "skiff/api/schema.hpp"
 #include "skiff/base/env.hpp"
 #include "skiff/registry/catalog.hpp"
+#include "skiff/registry/extensions.hpp"
 #include "skiff/store/store.hpp"
 
 namespace skiff {
@@ -206,6 +207,7 @@ struct Options {
   TokenIssuer* tokens = nullptr;
   std::shared_ptr<const AdmissionSettings> admission;  // null: the default plugins
   std::set<std::string, std::less<>> disabled_groups;  // built-in API groups that store nothing
+  Extensions extensions;
 };
 
 class Admission;  // admission.hpp

@@ -5,7 +5,7 @@
 #include <cstring>
 
 #include "codec/json_text.hpp"
-#include "skiff/base/time_limit.hpp"
+#include "skiff/base/step_limit.hpp"
 
 namespace skiff::api {
 namespace {
@@ -248,7 +248,7 @@ void FieldSet::add(FieldSet other) {
     nodes_ = std::move(other.nodes_);
     return;
   }
-  TimeLimit::check();
+  StepLimit::check_time();
   std::vector<Node> merged;
   merged.reserve(nodes_.size() + other.nodes_.size());
   std::merge(std::move_iterator(nodes_.begin()), std::move_iterator(nodes_.end()),

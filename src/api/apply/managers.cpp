@@ -4,7 +4,7 @@
 #include <tuple>
 
 #include "skiff/api/views/meta.hpp"
-#include "skiff/base/time_limit.hpp"
+#include "skiff/base/step_limit.hpp"
 
 namespace skiff::api {
 namespace {
@@ -89,7 +89,7 @@ std::string write_managers(Managers managers) {
 }
 
 Manager* find_manager(Managers& managers, const Manager& identity) {
-  TimeLimit::check();
+  StepLimit::check_time();
   const auto found = std::find_if(managers.begin(), managers.end(),
                                   [&](const Manager& m) { return m.same_as(identity); });
   return found == managers.end() ? nullptr : &*found;

@@ -2,8 +2,7 @@
 
 #include <algorithm>
 
-#include "skiff/base/memory.hpp"
-#include "skiff/base/time_limit.hpp"
+#include "skiff/base/step_limit.hpp"
 
 namespace skiff::api {
 namespace {
@@ -141,8 +140,7 @@ Result<Name> item_step(const Shape& list, const std::vector<std::string_view>& k
   for (const std::string_view key : keys) {
     const Value* value = item.find(key);
     const std::string implied = value ? "" : list.default_of(key);
-    TimeLimit::check();
-    AllocationLimit::charge(implied.size());
+    StepLimit::charge(implied.size());
     if (!value && implied.empty()) continue;
     if (out.size() > 3) out += ',';
     append_json(out, Value(key));

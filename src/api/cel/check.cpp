@@ -4,7 +4,7 @@
 #include "cel/signatures.hpp"
 #include "cel/syntax.hpp"
 #include "skiff/base/budget.hpp"
-#include "skiff/base/time_limit.hpp"
+#include "skiff/base/step_limit.hpp"
 
 namespace skiff::api::cel {
 namespace {
@@ -51,7 +51,7 @@ class Checker {
   }
 
   Result<ExprInfo> run(const Node& n) {
-    TimeLimit::check();
+    StepLimit::check_time();
     SKIFF_TRY(ExprInfo out, check_node(n));
     constexpr std::size_t kMaxTypeParts = 140;  // a schema nests at most 64 maps
     if (Budget parts(kMaxTypeParts); !fits_in(*out.type, parts)) {

@@ -6,8 +6,8 @@
 
 #include "skiff/api/codec.hpp"
 #include "skiff/base/loop_allowance.hpp"
+#include "skiff/base/step_limit.hpp"
 #include "skiff/base/text.hpp"
-#include "skiff/base/time_limit.hpp"
 
 namespace skiff::api::cel {
 namespace {
@@ -148,7 +148,7 @@ WorkMeter::~WorkMeter() { work_meter = outer_; }
 
 void WorkMeter::charge(std::size_t work) {
   if (work_meter == nullptr) return;
-  TimeLimit::check();
+  StepLimit::check_time();
   const bool enough = work <= work_meter->left_;
   work_meter->left_ = enough ? work_meter->left_ - work : 0;
   if (!enough) throw Exceeded();

@@ -9,7 +9,7 @@
 
 #include "codec/json_text.hpp"
 #include "skiff/api/value.hpp"
-#include "skiff/base/memory.hpp"
+#include "skiff/base/step_limit.hpp"
 
 namespace skiff::api {
 namespace {
@@ -150,7 +150,7 @@ class Writer {
 
   void new_line() {
     put('\n');
-    AllocationLimit::charge(2 * static_cast<std::size_t>(level_ * indent_));
+    StepLimit::charge(2 * static_cast<std::size_t>(level_ * indent_));
     for (int i = 0; i < level_ * indent_; ++i) put(' ');
   }
 

@@ -8,7 +8,7 @@
 
 #include "codec/yaml_scalar.hpp"
 #include "skiff/api/value.hpp"
-#include "skiff/base/memory.hpp"
+#include "skiff/base/step_limit.hpp"
 
 namespace skiff::api {
 namespace {
@@ -117,7 +117,7 @@ class Emitter {
   static int append(void* emitter, unsigned char* bytes, std::size_t n) noexcept {
     Emitter& self = *static_cast<Emitter*>(emitter);
     try {
-      AllocationLimit::charge(2 * n);  // indentation can make it far larger than the document
+      StepLimit::charge(2 * n);  // indentation can make it far larger than the document
       self.out_.append(reinterpret_cast<const char*>(bytes), n);
       return 1;
     } catch (...) {

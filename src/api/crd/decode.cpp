@@ -3,7 +3,7 @@
 #include "crd/custom.hpp"
 #include "field_reports.hpp"
 #include "member_index.hpp"
-#include "skiff/base/memory.hpp"
+#include "skiff/base/step_limit.hpp"
 
 namespace skiff::api::custom {
 namespace {
@@ -132,7 +132,7 @@ Result<void> decode(const Value& schema, Value& doc, std::vector<std::string>* u
 void apply_defaults(const Value& schema, Value& value) {
   if (value.is_object()) {
     // Allocates nothing, but many objects times many properties must be bounded too.
-    AllocationLimit::charge(schema["properties"].size());
+    StepLimit::charge(schema["properties"].size());
     for (const Member& property : schema["properties"].members()) {
       if (needs_default(value.find(property.name), property.value)) {
         value.set(property.name, property.value["default"]);

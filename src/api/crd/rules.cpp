@@ -4,8 +4,8 @@
 
 #include "crd/custom.hpp"
 #include "skiff/api/cel.hpp"
+#include "skiff/base/step_limit.hpp"
 #include "skiff/base/text.hpp"
-#include "skiff/base/time_limit.hpp"
 
 namespace skiff::api::custom {
 namespace {
@@ -46,7 +46,7 @@ class RuleWalk {
   void walk(const Value& schema, const Value& value, const Value* old, const std::string& path,
             bool unchanged) {
     if (value.is_null()) return;
-    TimeLimit::check();
+    StepLimit::check_time();
     if (old && old->is_null()) old = nullptr;
     for (const Value& rule : schema["x-kubernetes-validations"].items()) {
       if (!budget_exceeded_) check(rule, {schema, value, old, path, unchanged});

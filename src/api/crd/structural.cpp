@@ -10,7 +10,7 @@
 #include "skiff/api/crd.hpp"
 #include "skiff/api/regex.hpp"
 #include "skiff/base/budget.hpp"
-#include "skiff/base/time_limit.hpp"
+#include "skiff/base/step_limit.hpp"
 
 namespace skiff::api {
 namespace {
@@ -39,7 +39,7 @@ class Checker {
   // Checks a schema that defines a field's structure.
   void structural(const Path& path, const Value& schema, Level level, int depth) {
     if (depth > kMaxDepth) return errors_.forbidden(path, "must not be nested more than 64 deep");
-    TimeLimit::check();
+    StepLimit::check_time();
     type(path, schema, level);
     unsupported_features(path, schema);
     list_type(path, schema);
@@ -300,7 +300,7 @@ class Checker {
 
   void value_validation(const Path& path, const Value& schema, const Value& structure,
                         const Path& structure_path, int depth) {
-    TimeLimit::check();
+    StepLimit::check_time();
     for (const auto& [name, reason] :
          {std::pair("type", "must be empty to be structural"),
           std::pair("default", "must be undefined to be structural"),

@@ -5,7 +5,7 @@
 #include "crd/custom.hpp"
 #include "formats/openapi.hpp"
 #include "skiff/api/regex.hpp"
-#include "skiff/base/time_limit.hpp"
+#include "skiff/base/step_limit.hpp"
 
 namespace skiff::api::custom {
 namespace {
@@ -32,7 +32,7 @@ struct ValidationResult {
   bool valid() const { return violations.empty(); }
   bool full() const { return violations.size() >= FieldErrors::kMaxEntries || bytes > 1U << 20U; }
   void add(SchemaViolation violation) {
-    TimeLimit::check();
+    StepLimit::check_time();
     if (full()) return;
     bytes += violation.path.size() + violation.detail.size();
     for (const std::string& text : violation.allowed) bytes += sizeof(std::string) + text.size();
@@ -84,7 +84,7 @@ class Validator {
  public:
   ValidationResult check(const Value& schema, const Value& value, const Value* old,
                          const std::string& path) {
-    TimeLimit::check();
+    StepLimit::check_time();
     ValidationResult out;
     if (is_unchanged(schema, value, old)) return out;
     if (!check_type(schema, value, path, out) || value.is_null()) {
@@ -385,7 +385,7 @@ void report_duplicates(const std::string& path, const std::vector<Value>& keys,
 
 void list_types(const Value& schema, const Value& value, const std::string& path,
                 FieldErrors& errors) {
-  TimeLimit::check();
+  StepLimit::check_time();
   if (value.is_object()) {
     for (const Member& m : value.members()) {
       const Value* known = schema["properties"].find(m.name);
@@ -428,7 +428,7 @@ OldItemIndex::OldItemIndex(const Value& schema, const Value* old) {
 }
 
 std::string OldItemIndex::key_of(const Value& item) const {
-  TimeLimit::check();
+  StepLimit::check_time();
   std::string out;
   for (const Value& key : keys_) out += to_json(item[key.as_string()]) + ',';
   return out;

@@ -94,6 +94,7 @@ struct Package {
   std::string definition_prefix;
   std::string group;  // "core" for the group without a name
   std::string version;
+  std::string module = "api";  // its headers are below skiff/MODULE/
 };
 
 struct Schema {

@@ -76,11 +76,16 @@ class TypeNames {
     return namespace_of(schema_, package) + "::" + full.substr(package.size() + 1);
   }
 
+  // The generated header of `package` in `directory`, below skiff/.
+  std::string header_of(const std::string& package, const std::string& directory) const {
+    return schema_.packages.at(package).module + "/" + directory + "/" + package;
+  }
+
   // The start of a header that includes `headers`, and the imported packages from `directory`.
   std::string preamble(std::vector<std::string> headers, const std::string& directory) const {
-    for (const std::string& other : imports_) headers.push_back(directory + "/" + other);
-    std::string out = "// Generated from src/api/schema. Do not edit.\n#pragma once\n\n";
-    for (const std::string& header : headers) out += "#include \"skiff/api/" + header + ".hpp\"\n";
+    for (const std::string& other : imports_) headers.push_back(header_of(other, directory));
+    std::string out = "// Generated from a .schema file. Do not edit.\n#pragma once\n\n";
+    for (const std::string& header : headers) out += "#include \"skiff/" + header + ".hpp\"\n";
     return out;
   }
 
@@ -102,7 +107,7 @@ class ViewGenerator {
     for (const TypeDef& type : schema_.types) {
       if (type.package == package_) add_type(type);
     }
-    return names_.preamble({"view"}, "views") +
+    return names_.preamble({"api/view"}, "views") +
            "\nnamespace skiff::api::" + namespace_of(schema_, package_) + " {\n\n" + declarations_ +
            classes_ + "\n" + definitions_ + "\n}\n";
   }
@@ -213,8 +218,8 @@ std::string generate_editors(const Schema& schema, const std::string& package) {
     for (const FieldDef& field : type.fields) classes += editor_members(names, schema, field);
     classes += "};\n";
   }
-  return names.preamble({"editor", "views/" + package}, "editors") + "\nnamespace skiff::api {\n" +
-         classes + "\n}\n";
+  return names.preamble({"api/editor", names.header_of(package, "views")}, "editors") +
+         "\nnamespace skiff::api {\n" + classes + "\n}\n";
 }
 
 }  // namespace skiff::api::tool

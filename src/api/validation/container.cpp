@@ -3,7 +3,7 @@
 #include <set>
 
 #include "skiff/api/helpers/pod.hpp"
-#include "skiff/base/time_limit.hpp"
+#include "skiff/base/step_limit.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
@@ -33,7 +33,7 @@ void validate_ports(FieldErrors& errors, const Path& path, corev1::Container con
 
 template <class T>
 T find_by_name(ListView<T> list, const std::string& name) {
-  TimeLimit::check();  // validation goes on after it has found the list too long
+  StepLimit::check_time();  // validation goes on after it has found the list too long
   return list.find_if([&](T item) { return item.name() == name; });
 }
 

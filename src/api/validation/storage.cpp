@@ -4,7 +4,6 @@
 #include <set>
 
 #include "skiff/api/editors/core.hpp"
-#include "skiff/api/helpers/builtins.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/views/storage.hpp"
 #include "skiff/base/text.hpp"
@@ -206,7 +205,7 @@ void check_storage_class(const Subject& s) {
     s.errors.not_supported("reclaimPolicy", "Recycle", {"Delete", "Retain"});
   validate_class(s.errors, "provisioner", now.provisioner(), now.parameters());
   validate_allowed_topologies(s.errors, now.allowed_topologies());
-  if (!s.old || replaces_local_path_class(s.before(), s.doc)) return;
+  if (!s.old) return;
   if (now.parameters() != old.parameters() &&
       !(now.parameters().empty() && old.parameters().empty()))
     report_forbidden_update(s.errors, "parameters");

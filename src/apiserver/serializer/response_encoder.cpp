@@ -3,8 +3,8 @@
 #include "printers/printers.hpp"
 #include "serializer/protobuf.hpp"
 #include "skiff/api/crd.hpp"
-#include "skiff/base/memory.hpp"
 #include "skiff/base/offload.hpp"
+#include "skiff/base/step_limit.hpp"
 #include "skiff/registry/scan.hpp"
 
 namespace skiff::apiserver {
@@ -15,7 +15,7 @@ using api::Value;
 using registry::ItemPtr;
 
 // A string that grows by doubling, or is copied once more, needs twice its size.
-void charge_output(std::size_t bytes) { AllocationLimit::charge(2 * bytes); }
+void charge_output(std::size_t bytes) { StepLimit::charge(2 * bytes); }
 
 std::string list_metadata(const registry::Listing& listing) {
   Value metadata = Value::object({{"resourceVersion", std::to_string(listing.revision)}});

@@ -7,13 +7,13 @@
 
 #include "commands.hpp"
 #include "probe_timeout_flag.hpp"
-#include "skiff/api/views/k3s.hpp"
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/cli/output_flag.hpp"
 #include "skiff/cli/quoting.hpp"
 #include "skiff/client/http_client.hpp"
 #include "skiff/diagnostics/health.hpp"
+#include "skiff/manifests/views/k3s.hpp"
 #include "skiff/process/data_dir.hpp"
 #include "skiff/process/start_error.hpp"
 

@@ -9,7 +9,7 @@
 
 #include "helm.hpp"
 #include "skiff/api/editors/batch.hpp"
-#include "skiff/api/editors/helm.hpp"
+#include "skiff/helm/editors/helm.hpp"
 
 namespace skiff::helm {
 

@@ -12,13 +12,13 @@
 #include "server/controllers.hpp"
 #include "server/gateway_crds.hpp"
 #include "server/node_access.hpp"
+#include "server/roles.hpp"
 #include "server/warnings.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/feature/builtin_objects.hpp"
 #include "skiff/ingress/classes.hpp"
 #include "skiff/process/options.hpp"
-#include "skiff/wellknown/gateway_crds.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -49,7 +49,7 @@ Task<Result<void>> remove_builtin_objects(client::Client* client) {
   SKIFF_CO_CHECK(co_await clear_load_balancer_addresses(client, ingresses));
   // Deleting a CRD deletes its objects, so those in use stay.
   const ObjectPredicate is_builtin_crd = [](const api::Object& o) {
-    return wellknown::is_builtin_gateway_crd(o.root());
+    return is_builtin_gateway_crd(o.root());
   };
   client::ListOptions first_page;
   first_page.limit = 1;
@@ -103,8 +103,8 @@ class IngressFeature final : public Feature {
   Result<void> add_controllers(const process::ServerOptions& server,
                                Controllers& out) const override {
     if (!server.disabled("ingress")) {
-      out.push_back({"gateway-controller", "ingress-controller", make_gateway_controller});
-      out.push_back({"ingress-controller", "ingress-controller", make_ingress_controller});
+      out.push_back({"gateway-controller", kControllerAccount, make_gateway_controller});
+      out.push_back({"ingress-controller", kControllerAccount, make_ingress_controller});
     } else if (!server.fork) {
       const auto make = [](controllers::Context c) { return std::make_unique<BuiltinCleanup>(c); };
       out.push_back({.name = "ingress-cleanup",
@@ -115,7 +115,16 @@ class IngressFeature final : public Feature {
     return {};
   }
 
-  // This hook and the next ignore --disable, because other nodes may still run the proxy.
+  // This hook and the next two ignore --disable, because other nodes may still run the proxy.
+  void extend_registry(registry::Extensions& registry) const override {
+    add_roles(registry);
+    // Applying upstream's Gateway API CRDs replaces the built-in ones.
+    registry.replaceable.emplace_back([](const api::Resource& resource, const Value& live) {
+      return resource.is("apiextensions.k8s.io", "customresourcedefinitions") &&
+             is_builtin_gateway_crd(live);
+    });
+  }
+
   void add_admission_plugins(const ServerContext& server, AdmissionPlugins& out) override {
     out.push_back(make_warning_plugin(server.registry.store()));
   }

@@ -24,7 +24,6 @@
 #include "service_proxy.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/storage.hpp"
-#include "skiff/api/helpers/builtins.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/confirm.hpp"
@@ -37,6 +36,7 @@
 #include "skiff/process/options.hpp"
 #include "skiff/process/proxy_environment.hpp"
 #include "skiff/wellknown/local_path.hpp"
+#include "skiff/wellknown/local_path_class.hpp"
 #include "up_arguments.hpp"
 
 namespace skiff::localcluster {
@@ -239,7 +239,7 @@ Task<Result<void>> publish_registry(client::HttpClient* client, std::int64_t por
 Task<Result<void>> add_standard_class(client::HttpClient* client, std::vector<std::string> flags) {
   SKIFF_CO_TRY(const process::ServerOptions options, process::parse_server_options(flags));
   if (options.disabled("local-storage")) co_return Result<void>();
-  Value storage_class = api::local_path_class();
+  Value storage_class = wellknown::local_path_class();
   const auto metadata = api::edit<api::storagev1::StorageClass>(storage_class).metadata();
   metadata.set_name("standard").clear_annotations();  // local-path remains the default
   const client::Ref classes{"storage.k8s.io", "v1", "storageclasses"};

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "skiff/api/editors/k3s.hpp"
+#include "skiff/manifests/editors/k3s.hpp"
 
 namespace skiff::manifests {
 

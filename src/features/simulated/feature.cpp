@@ -6,10 +6,13 @@
 #include "skiff/cli/flags.hpp"
 #include "skiff/cli/yaml_file.hpp"
 #include "skiff/controllers/controller.hpp"
+#include "skiff/registry/extensions.hpp"
 #include "skiff/simulated/nodes.hpp"
 
 namespace skiff::simulated {
 namespace {
+
+constexpr const char* kAccount = "simulated-node-controller";
 
 class SimulatedFeature final : public Feature {
  public:
@@ -35,15 +38,24 @@ class SimulatedFeature final : public Feature {
   // Also runs without nodes, to delete those of an earlier start.
   Result<void> add_controllers(const process::ServerOptions&, Controllers& out) const override {
     SKIFF_TRY(const Options options, load_options());
-    out.push_back(
-        {"simulated-nodes", "simulated-node-controller", [options](controllers::Context c) {
-           return controllers::make_controller<Nodes>(c.env, *c.client, *c.informers, options);
-         }});
+    out.push_back({"simulated-nodes", kAccount, [options](controllers::Context c) {
+                     return controllers::make_controller<Nodes>(c.env, *c.client, *c.informers,
+                                                                options);
+                   }});
     const NodeKind preferred = nodes_ > 0 ? NodeKind::simulated : NodeKind::real;
-    out.push_back(
-        {"simulated-node-separation", "simulated-node-controller",
-         [preferred](controllers::Context c) { return make_node_separation(c, preferred); }});
+    out.push_back({"simulated-node-separation", kAccount, [preferred](controllers::Context c) {
+                     return make_node_separation(c, preferred);
+                   }});
     return {};
+  }
+
+  void extend_registry(registry::Extensions& registry) const override {
+    registry.allow_controller(
+        kAccount, {
+                      {{"create", "delete", "get", "list", "update", "watch"}, {""}, {"nodes"}},
+                      {{"patch"}, {""}, {"nodes/status", "pods/status"}},
+                      {{"delete", "get", "list", "watch"}, {""}, {"pods"}},
+                  });
   }
 
  private:

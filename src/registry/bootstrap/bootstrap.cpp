@@ -5,7 +5,7 @@
 #include "skiff/api/editors/discovery.hpp"
 #include "skiff/api/editors/networking.hpp"
 #include "skiff/api/editors/scheduling.hpp"
-#include "skiff/api/helpers/builtins.hpp"
+#include "skiff/wellknown/local_path_class.hpp"
 #include "storage/keys.hpp"
 #include "write/write.hpp"
 
@@ -115,7 +115,7 @@ void add(const Core& core, std::vector<Write>& writes, Value doc, bool overwrite
 
 void add_roles(const Core& core, std::vector<Write>& writes) {
   constexpr std::string_view kGroup = "rbac.authorization.k8s.io";
-  for (Value& role : default_roles()) {
+  for (Value& role : default_roles(core.options.extensions)) {
     const api::metav1::PartialObjectMetadata object(role);
     // Node permissions follow the needs of node components. Earlier versions bound this role to all
     // nodes.
@@ -155,7 +155,8 @@ std::vector<Write> bootstrap_writes(const Core& core) {
           "system-node-critical", kNodeCritical,
           "Used for system critical pods that must not be moved from their current node."));
   // After the first start, the leader creates or deletes it, depending on --disable.
-  if (!core.find("", "namespaces", "", "kube-system")) add(core, writes, api::local_path_class());
+  if (!core.find("", "namespaces", "", "kube-system"))
+    add(core, writes, wellknown::local_path_class());
   add_roles(core, writes);
   for (Value& service : outdated_api_services(core)) add(core, writes, std::move(service), true);
   return writes;

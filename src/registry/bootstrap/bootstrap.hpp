@@ -14,7 +14,7 @@ Task<Result<void>> write_bootstrap(Core* core);
 Task<void> ensure_kubernetes_service(Core* core);
 
 // The RBAC defaults as documents (roles, then bindings).
-std::vector<Value> default_roles();
+std::vector<Value> default_roles(const Extensions& extensions);
 // Adds to an existing role or binding what the default has beyond it, unless its annotation forbids
 // that ("Auto-reconciliation"); returns whether anything was added.
 bool reconcile_role(const Value& wanted, Value& doc);

@@ -1,5 +1,5 @@
 // The RBAC bootstrap policy as a text table: Kubernetes v1.36's default roles for users, components
-// and controllers, followed by skiff's additions.
+// and controllers, followed by skiff's additions. Features add theirs as registry::Extensions.
 //
 // A line that starts a role has its name, and "in NAMESPACE" for a Role. Each rule below it is
 // indented: VERBS GROUPS RESOURCES [NAMES], or VERBS URLS. Lists are separated by commas; "core" is
@@ -391,9 +391,7 @@ system:node
   list,update,watch core persistentvolumes
   get,list,watch discovery.k8s.io endpointslices
   get,list,watch core namespaces
-  get,list,watch networking.k8s.io networkpolicies,ingresses,ingressclasses
-  get,list,watch gateway.networking.k8s.io gatewayclasses,gateways,grpcroutes,httproutes,
-      referencegrants,tlsroutes,listenersets,backendtlspolicies
+  get,list,watch networking.k8s.io networkpolicies
   list,watch storage.k8s.io volumeattachments
   delete,list resource.k8s.io resourceslices
 system:controller:apiservice-controller
@@ -427,26 +425,6 @@ system:controller:flow-control-controller
   create,delete,get,list,patch,update,watch flowcontrol.apiserver.k8s.io flowschemas,
       prioritylevelconfigurations
   update flowcontrol.apiserver.k8s.io flowschemas/status,prioritylevelconfigurations/status
-system:controller:ingress-controller
-  create,patch,update core,events.k8s.io events
-  create,get,list,watch networking.k8s.io ingressclasses
-  get,list,watch networking.k8s.io ingresses
-  update networking.k8s.io ingresses/status
-  create apiextensions.k8s.io customresourcedefinitions
-  get,update apiextensions.k8s.io customresourcedefinitions gateways.gateway.networking.k8s.io,
-      gatewayclasses.gateway.networking.k8s.io,httproutes.gateway.networking.k8s.io,
-      grpcroutes.gateway.networking.k8s.io,referencegrants.gateway.networking.k8s.io,
-      tlsroutes.gateway.networking.k8s.io,listenersets.gateway.networking.k8s.io,
-      backendtlspolicies.gateway.networking.k8s.io
-  create,get,list,watch gateway.networking.k8s.io gatewayclasses
-  get,list,watch gateway.networking.k8s.io gateways,grpcroutes,httproutes,referencegrants,
-      tlsroutes,listenersets,backendtlspolicies
-  update gateway.networking.k8s.io gatewayclasses/status,gateways/status,grpcroutes/status,
-      httproutes/status,tlsroutes/status,listenersets/status,backendtlspolicies/status
-  get core secrets
-  list,watch core configmaps
-  create,delete,update core services
-  create,delete,update discovery.k8s.io endpointslices
 system:controller:job-controller
   delete batch jobs
   update core pods
@@ -465,10 +443,6 @@ system:controller:service-account-token-controller
   create,patch,update core,events.k8s.io events
 system:controller:service-address-controller
   create,delete,get,list,watch networking.k8s.io ipaddresses
-system:controller:simulated-node-controller
-  create,delete,get,list,update,watch core nodes
-  patch core nodes/status,pods/status
-  delete,get,list,watch core pods
 )";
 
 }  // namespace skiff::registry

@@ -147,6 +147,15 @@ void read_roles(std::string_view table, Roles& roles) {
   }
 }
 
+void add_rules(const Extensions::Role& added, Roles& roles) {
+  const auto rules = api::edit<ClusterRole>(role_in(roles, added.name, "")).rules();
+  for (const RoleRule& rule : added.rules) {
+    const auto out = rules.add();
+    out.set_verbs(rule.verbs).set_api_groups(rule.api_groups).set_resources(rule.resources);
+    if (!rule.resource_names.empty()) out.set_resource_names(rule.resource_names);
+  }
+}
+
 // Includes the rules that the controller would aggregate, so that the role works at once.
 Value aggregate(const Aggregate& a, const Roles& roles) {
   Value doc = default_object("ClusterRole", a.role, "");
@@ -182,10 +191,11 @@ Value binding_to(ClusterRole role, std::string_view name) {
 
 }  // namespace
 
-std::vector<Value> default_roles() {
+std::vector<Value> default_roles(const Extensions& extensions) {
   Roles roles;
   read_roles(kUpstreamRoles, roles);
   read_roles(kOwnRoles, roles);
+  for (const Extensions::Role& role : extensions.roles) add_rules(role, roles);
   for (const Aggregate& a : kAggregates) roles["/" + std::string(a.role)] = aggregate(a, roles);
   Roles bindings;
   for (const Binding& b : kBindings) {

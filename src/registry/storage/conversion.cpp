@@ -5,7 +5,7 @@
 #include "skiff/api/editors/autoscaling.hpp"
 #include "skiff/api/editors/autoscaling_v2.hpp"
 #include "skiff/base/log.hpp"
-#include "skiff/base/memory.hpp"
+#include "skiff/base/step_limit.hpp"
 #include "skiff/registry/registry.hpp"
 #include "skiff/registry/scan.hpp"
 #include "storage/corrupt_record.hpp"
@@ -321,10 +321,10 @@ store::ItemPtr served_item(const api::Resource& served, const store::ItemPtr& it
   // A default that was added to the CRD later may be large, and apply to each item of a long list.
   try {
     constexpr std::size_t kMinDefaultBytes = 256 * 1024, kMaxGrowth = 16;
-    const AllocationLimit limit(served.custom ? kMinDefaultBytes + kMaxGrowth * stored->value.size()
-                                              : SIZE_MAX);
+    const StepLimit limit(served.custom ? kMinDefaultBytes + kMaxGrowth * stored->value.size()
+                                        : SIZE_MAX);
     to_served(served, doc);
-  } catch (const AllocationLimit::Exceeded&) {
+  } catch (const StepLimit::OutOfMemory&) {
     log::warn("registry", "serving an object without its CRD's newer defaults: they are too large",
               {{"key", stored->key}});
     doc = object_of(stored)->root();

@@ -2,9 +2,8 @@
 
 #include "core/errors.hpp"
 #include "skiff/api/apply.hpp"
-#include "skiff/api/helpers/builtins.hpp"
 #include "skiff/base/offload.hpp"
-#include "skiff/wellknown/gateway_crds.hpp"
+#include "skiff/wellknown/local_path_class.hpp"
 #include "storage/conversion.hpp"
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"
@@ -85,12 +84,13 @@ std::string_view manager_of(const WriteContext& context) {
 }
 
 // Built-in objects yield to upstream's manifests without conflicts.
-bool replaces_builtin(const api::Resource& r, const Value* live, const Value& config) {
+bool replaces_builtin(const Extensions& extensions, const api::Resource& r, const Value* live,
+                      const Value& config) {
   if (live == nullptr) return false;
   if (r.is("storage.k8s.io", "storageclasses"))
-    return api::replaces_local_path_class(*live, config);
-  return r.is("apiextensions.k8s.io", "customresourcedefinitions") &&
-         wellknown::is_builtin_gateway_crd(*live);
+    return wellknown::replaces_local_path_class(*live, config);
+  return std::ranges::any_of(extensions.replaceable,
+                             [&](const ReplaceableRule& rule) { return rule(r, *live); });
 }
 
 // An api::FieldWrite with the data that it points to.
@@ -186,7 +186,8 @@ Result<void> apply_configuration(const Core& core, const Target& target,
   Live live(*target.resource, plan.replaces);
   return offload([&]() -> Result<void> {
     const Value* current = live.document();
-    const bool force = context.force || replaces_builtin(*target.resource, current, config);
+    const bool force = context.force ||
+                       replaces_builtin(core.options.extensions, *target.resource, current, config);
     SKIFF_TRY(api::Applied applied,
               api::apply_configuration(writer.write, current, before, config, force));
     plan.document = std::move(applied.document);

@@ -6,13 +6,16 @@
 #include "read/read.hpp"
 #include "read/selection.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/api/editors/storage.hpp"
 #include "skiff/api/equivalence.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/patch.hpp"
 #include "skiff/base/budget.hpp"
 #include "skiff/base/memory.hpp"
 #include "skiff/base/offload.hpp"
+#include "skiff/base/step_limit.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/wellknown/local_path_class.hpp"
 #include "storage/conversion.hpp"
 #include "storage/decode_offloaded.hpp"
 #include "storage/encode.hpp"
@@ -105,6 +108,18 @@ api::FieldErrors validate_document(const Target& target, const Value& doc, const
     if (served.custom || !problems.empty()) return problems;
   }
   const api::Resource& stored = keys::stored(served);
+  Value replaced;
+  if (old && stored.is("storage.k8s.io", "storageclasses") &&
+      wellknown::replaces_local_path_class(*old, doc)) {
+    // These fields are otherwise immutable.
+    const api::storagev1::StorageClass next(doc);
+    replaced = *old;
+    api::edit<api::storagev1::StorageClass>(replaced)
+        .set_provisioner(next.provisioner())
+        .set_parameters(next.parameters())
+        .set_reclaim_policy(next.reclaim_policy());
+    old = &replaced;
+  }
   api::validate(stored, doc, old, target.subresource, problems);
   // An immutable field may be rewritten in an equivalent form. That is rare, so the copy is made
   // only after a failure.
@@ -269,7 +284,7 @@ Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan) {
   store::Op op;
   SKIFF_CHECK(offload([&] {
     // Later updates copy the document, so it must stay well below their limit.
-    if (is_on_worker()) AllocationLimit::charge(plan.document.footprint() / 2 * (expect ? 3 : 4));
+    if (is_on_worker()) StepLimit::charge(plan.document.footprint() / 2 * (expect ? 3 : 4));
     op = put_op(call.resource, std::move(key), plan.document, managed_fields_after(plan), expect);
   }));
   if (MemoryMonitor::is_low() && !allowed_in_low_memory(call, op, plan)) return low_memory_error();

@@ -6,7 +6,7 @@
 #include "devices/capacity.hpp"
 #include "skiff/api/helpers/scheduling.hpp"
 #include "skiff/base/loop_allowance.hpp"
-#include "skiff/base/time_limit.hpp"
+#include "skiff/base/step_limit.hpp"
 
 namespace skiff::scheduler {
 namespace {
@@ -17,7 +17,7 @@ constexpr std::size_t kMaxClaims = 64;   // per pod; bounds the search depth
 // Charges for lookups, comparisons or quantities, of which each takes about 0.2 microseconds.
 void charge_search(std::size_t operations) {
   constexpr std::size_t kWorkPerOperation = 20;
-  TimeLimit::check();
+  StepLimit::check_time();
   LoopAllowance::charge(operations * kWorkPerOperation);
 }
 

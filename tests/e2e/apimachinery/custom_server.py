@@ -29,10 +29,6 @@ def it_has_only_the_features_that_it_names():
 
 
 def the_plugin_places_pods():
-    cluster.kubectl("create", "role", "annotate", "--verb=update", "--resource=pods")
-    cluster.kubectl(
-        "create", "rolebinding", "annotate", "--role=annotate", "--serviceaccount=kube-system:node-annotator"
-    )
     cluster.kubectl("create", "deployment", "web", "--image=web", "--replicas=8")
     cluster.kubectl("rollout", "status", "deployment/web", "--timeout=100s")
     nodes = {pod["spec"]["nodeName"] for pod in pods()}

@@ -4,6 +4,7 @@
 
 #include "skiff/base/clock.hpp"
 #include "skiff/base/memory.hpp"
+#include "skiff/base/step_limit.hpp"
 
 namespace skiff {
 namespace {
@@ -88,11 +89,11 @@ TEST_CASE("offload: flows take turns") {
 TEST_CASE("offload: a step fails if it keeps more memory than its share") {
   constexpr std::size_t kBytes = 100U << 20U;
   CHECK(offload([] {
-          AllocationLimit::charge(kBytes);
-          AllocationLimit::refund(kBytes);
-          AllocationLimit::charge(kBytes);
+          StepLimit::charge(kBytes);
+          StepLimit::refund(kBytes);
+          StepLimit::charge(kBytes);
         }).has_value());
-  const auto twice = [] { AllocationLimit::charge(2 * kBytes); };
+  const auto twice = [] { StepLimit::charge(2 * kBytes); };
   CHECK(offload(twice).error().code == Code::too_large);
   CHECK(offload(twice, StepOutput::response).has_value());
   CHECK_NOTHROW(twice());
@@ -102,8 +103,8 @@ TEST_CASE("offload: while memory is short, a large step is told to try again") {
   const std::vector<char> used(24U << 20U, 1);
   MemoryMonitor monitor([&] { return used.size(); });
   CHECK(MemoryMonitor::is_low());
-  CHECK(offload([] { AllocationLimit::charge(1000); }).has_value());
-  const auto large = [] { AllocationLimit::charge(1U << 20U); };
+  CHECK(offload([] { StepLimit::charge(1000); }).has_value());
+  const auto large = [] { StepLimit::charge(1U << 20U); };
   CHECK(offload(large).error().code == Code::too_many_requests);
 }
 

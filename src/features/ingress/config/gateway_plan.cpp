@@ -6,6 +6,7 @@
 #include "config/namespace_budget.hpp"
 #include "skiff/api/regex.hpp"
 #include "skiff/base/activity.hpp"
+#include "skiff/base/pacer.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::ingress {
@@ -85,10 +86,10 @@ class Planner {
       : inputs_(inputs), references_(inputs), ports_(web_ports, inputs.allocates_ports) {}
 
   Task<GatewayPlan> run() {
-    constexpr std::size_t kGrantsPerTurn = 256;
-    for (std::size_t i = 0; i < inputs_.grants.size(); ++i) {
-      references_.add(inputs_.grants[i]);
-      if ((i + 1) % kGrantsPerTurn == 0) co_await yield();
+    YieldCounter grants(256);
+    for (const auto& grant : inputs_.grants) {
+      references_.add(grant);
+      if (grants.add()) co_await yield();
     }
     for (const auto& policy : inputs_.backend_policies) {
       references_.add(policy);

@@ -1,7 +1,7 @@
 #include "config/gateway_references.hpp"
 
 #include "config/reference_grant.hpp"
-#include "skiff/api/editors/gateway.hpp"
+#include "skiff/ingress/editors/gateway.hpp"
 
 namespace skiff::ingress {
 namespace {

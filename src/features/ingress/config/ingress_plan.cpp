@@ -6,6 +6,7 @@
 #include "config/plan.hpp"
 #include "nginx/patterns.hpp"
 #include "skiff/base/activity.hpp"
+#include "skiff/base/pacer.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/ingress/support.hpp"
 
@@ -120,14 +121,10 @@ bool isolate_ingress(networkingv1::Ingress ingress, const std::function<void()>&
 
 // Caches the verdicts of the patterns that the planner will check, without holding the event loop.
 Task<void> check_patterns(const std::vector<Ptr<networkingv1::Ingress>>* ingresses) {
-  constexpr std::size_t kBytesPerTurn = 100'000;
   PatternBudget budget;
-  std::size_t bytes = 0;
+  YieldCounter bytes(100'000);
   for (const Ptr<networkingv1::Ingress>& ingress : *ingresses) {
-    if ((bytes += ingress.object()->json().size()) > kBytesPerTurn) {
-      bytes = 0;
-      co_await yield();
-    }
+    if (bytes.add(ingress.object()->json().size())) co_await yield();
     std::vector<std::string_view> patterns = patterns_of(*ingress);
     std::erase_if(patterns, nginx::is_plain_path);
     if (patterns.empty() || !isolate_ingress(*ingress, [] {})) continue;

@@ -9,11 +9,10 @@
 #include "server/gateway_status.hpp"
 #include "server/unsupported_reporter.hpp"
 #include "skiff/api/editors/apiextensions.hpp"
-#include "skiff/api/editors/gateway.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/controllers/node_addresses.hpp"
 #include "skiff/http/tls.hpp"
-#include "skiff/wellknown/gateway_crds.hpp"
+#include "skiff/ingress/editors/gateway.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -139,7 +138,7 @@ Task<Result<void>> GatewayController::install(Document<Crd> crd) const {
   if (created.error().code != Code::already_exists) co_return created.error();
   const NamespacedName key = crd->key();
   SKIFF_CO_TRY(const Ptr<Crd> existing, co_await crds.get(key));
-  if (!wellknown::is_builtin_gateway_crd(existing->json()) ||
+  if (!is_builtin_gateway_crd(existing->json()) ||
       existing->spec().versions() == crd->spec().versions()) {
     co_return Result<void>();
   }

@@ -17,4 +17,10 @@ std::vector<Document<Crd>> gateway_crds() {
   return out;
 }
 
+// Upstream's CRDs name a pull request in this annotation, and the built-in ones the repository.
+bool is_builtin_gateway_crd(const api::Value& crd) {
+  return api::ObjectView(crd).annotations()["api-approved.kubernetes.io"] ==
+         "https://github.com/kubernetes-sigs/gateway-api";
+}
+
 }  // namespace skiff::ingress

@@ -12,4 +12,7 @@ using Crd = api::apiextensionsv1::CustomResourceDefinition;
 
 std::vector<Document<Crd>> gateway_crds();
 
+// True if `crd` is a Gateway API CRD that skiff installed.
+bool is_builtin_gateway_crd(const Value& crd);
+
 }  // namespace skiff::ingress

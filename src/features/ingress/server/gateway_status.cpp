@@ -3,10 +3,10 @@
 #include <algorithm>
 
 #include "config/gateway_ports.hpp"
-#include "skiff/api/editors/gateway.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/ingress/editors/gateway.hpp"
 
 namespace skiff::ingress {
 namespace {
