@@ -10,6 +10,20 @@ endif()
 # Where ./dev unpacks the Debian packages that it does not install.
 set(debian_root ${CMAKE_SOURCE_DIR}/build/tools/debian)
 
+# skiff_assign_test_slots([WAITING_TEST...]): ./dev test gives ctest three slots for each CPU. Each test of the current
+# directory takes two of them, or one if it mostly waits. Instrumented builds run one test for each CPU instead.
+function(skiff_assign_test_slots)
+  if(CMAKE_BUILD_TYPE STREQUAL "Release")
+    get_directory_property(tests TESTS)
+    if(tests)
+      set_tests_properties(${tests} PROPERTIES PROCESSORS 2)
+    endif()
+    if(ARGN)
+      set_tests_properties(${ARGN} PROPERTIES PROCESSORS 1)
+    endif()
+  endif()
+endfunction()
+
 add_library(skiff_test_pch OBJECT ${CMAKE_SOURCE_DIR}/cmake/pch.cpp)
 target_link_libraries(skiff_test_pch PRIVATE skiff_base)
 target_precompile_headers(skiff_test_pch PRIVATE ${CMAKE_SOURCE_DIR}/src/base/pch.hpp <catch2/catch_test_macros.hpp>)
@@ -58,6 +72,7 @@ foreach(module IN LISTS modules)
   add_test(NAME unit.${module} COMMAND test_${module})
   set_tests_properties(unit.${module} PROPERTIES LABELS unit)
 endforeach()
+skiff_assign_test_slots()
 
 foreach(kind integration tidy skips e2e bench budgets fuzz sim)
   add_subdirectory(${kind})

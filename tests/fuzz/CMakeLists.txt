@@ -83,3 +83,5 @@ if(TARGET skiff_history AND TARGET skiff_backup)
 endif()
 skiff_fuzz_inside(etcd etcd)
 skiff_fuzz_inside(raft raft)
+
+skiff_assign_test_slots()

@@ -71,3 +71,7 @@ add_test(NAME sim.cluster_api_service COMMAND control --seed 110652)
 add_test(NAME sim.cluster_replay COMMAND control --seed 1 --seeds 2 --twice)
 set_tests_properties(sim.cluster sim.cluster_adoption sim.cluster_terminating_claim sim.cluster_deleted_csr
                      sim.cluster_tunnel_renewal sim.cluster_api_service sim.cluster_replay PROPERTIES LABELS sim TIMEOUT 900)
+# The longest start first, so that none runs alone at the end.
+set_tests_properties(sim.cluster sim.seeds sim.api PROPERTIES COST 100)
+
+skiff_assign_test_slots()

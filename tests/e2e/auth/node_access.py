@@ -317,6 +317,10 @@ def additional_rights_are_documented():
     table = (ROOT / "src/registry/bootstrap/role_table.hpp").read_text()
     page = (ROOT / "docs/reference/default-roles.md").read_text()
     roles = re.findall(r"^system:\S+$", table[table.index("kOwnRoles") :], re.M)
+    defaults = cluster.json("get", "clusterroles", "-l", "kubernetes.io/bootstrapping=rbac-defaults")["items"]
+    of_features = {role["metadata"]["name"] for role in defaults if role["metadata"]["name"] not in table}
+    check("system:controller:ingress-controller" in of_features, str(of_features))
+    roles += of_features
     missing = [role for role in roles if f"`{role.removeprefix('system:controller:')}`" not in page]
     check(roles and not missing, f"docs/reference/default-roles.md does not justify {missing}")
 

@@ -10,7 +10,6 @@ import threading
 import time
 
 import harness
-import slowdown
 from harness import check, wait_for
 from multinode import TestCluster, Server
 
@@ -51,10 +50,9 @@ class Load:
     def __init__(self, name, servers, writers=4):
         self.over = False
         self.times = []
+        self.counts = {f"{name}-{i}": 0 for i in range(writers)}
         self.failures = 0
-        self.threads = [
-            threading.Thread(daemon=True, target=self.write, args=(f"{name}-{i}", servers)) for i in range(writers)
-        ]
+        self.threads = [threading.Thread(daemon=True, target=self.write, args=(n, servers)) for n in self.counts]
         for t in self.threads:
             t.start()
 
@@ -66,6 +64,7 @@ class Load:
             status, _, _ = server.ask("POST", MAPS, config_map(f"{name}-{n}"), connection=link)
             if status == 201:
                 self.times.append(time.monotonic())
+                self.counts[name] += 1
                 acknowledged.add(f"{name}-{n}")
             else:
                 # It may have happened or not: the name is not used again.
@@ -76,7 +75,14 @@ class Load:
                 time.sleep(0.02)
             n += 1
 
+    def continues(self):
+        """Waits until every writer has had several more writes acknowledged, which therefore began after this call."""
+        before = dict(self.counts)
+        wait_for("writes", lambda: all(self.counts[name] >= count + 10 for name, count in before.items()))
+
     def stop(self):
+        """Returns the longest pause and the number of writes. The pause depends on the machine's load, so it is only printed:
+        unit.raft bounds it in virtual time."""
         try:
             wait_for("more than 10 writes", lambda: len(self.times) > 10, 5)
         finally:
@@ -218,12 +224,11 @@ def addresses_are_allocated_once():
 def the_leader_is_killed_under_load():
     leader = testbed.leader()
     load = Load("kill", testbed.others(leader))
-    time.sleep(2)
+    load.continues()
     leader.kill()
-    time.sleep(5)
+    load.continues()
     pause, count = load.stop()
     print(f"     kill -9 of the leader under load: pause {pause:.2f} s, {count} writes, {load.failures} failed")
-    check(pause < slowdown.scaled(2), f"pause of {pause:.2f} s")
     nothing_lost()
     leader.start()
     testbed.whole()
@@ -234,31 +239,21 @@ def the_leader_is_partitioned():
     leader = testbed.leader()
     rest = testbed.others(leader)
     load = Load("cut", rest)
-    time.sleep(1)
+    load.continues()
     leader.cut(True)
-    time.sleep(4)
-    inside = subprocess.run(
-        [
-            "ip",
-            "netns",
-            "exec",
-            leader.space,
-            str(harness.tools_dir() / "kubectl"),
-            "--kubeconfig",
-            str(leader.data / "kubeconfig"),
-            "create",
-            "configmap",
-            "lonely",
-        ],
-        capture_output=True,
-        text=True,
-        timeout=60,
-    )
+    load.continues()
     pause, count = load.stop()
+
+    def kubectl_beside_it(*args):
+        kubectl = [str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(leader.data / "kubeconfig")]
+        command = ["ip", "netns", "exec", leader.space, *kubectl, *args]
+        return subprocess.run(command, capture_output=True, text=True, timeout=60)
+
+    wait_for("the old leader to notice", lambda: kubectl_beside_it("get", "--raw=/readyz").returncode != 0)
+    inside = kubectl_beside_it("create", "configmap", "lonely")
     # kubectl asks again for some seconds, as it does of every server that says Retry-After.
     check(inside.returncode != 0 and "nothing was written" in inside.stderr, inside.stderr)
     print(f"     leader cut off: pause {pause:.2f} s, {count} writes")
-    check(pause < slowdown.scaled(3), f"pause of {pause:.2f} s")
     leader.cut(False)
     testbed.whole()
     nothing_lost()
@@ -303,12 +298,11 @@ def packets_are_lost():
 def the_leader_is_paused_and_resumed():
     leader = testbed.leader()
     load = Load("stop", testbed.others(leader))
-    time.sleep(1)
+    load.continues()
     leader.pause(True)
-    time.sleep(4)
+    load.continues()
     pause, count = load.stop()
     print(f"     SIGSTOP of the leader: pause {pause:.2f} s, {count} writes")
-    check(pause < slowdown.scaled(3), f"pause of {pause:.2f} s")
     leader.pause(False)
     testbed.whole()
     nothing_lost()
@@ -317,12 +311,11 @@ def the_leader_is_paused_and_resumed():
 def a_leader_that_leaves_hands_over():
     leader = testbed.leader()
     load = Load("leave", testbed.others(leader))
-    time.sleep(1)
+    load.continues()
     leader.stop()
-    time.sleep(2)
+    load.continues()
     pause, count = load.stop()
     print(f"     SIGTERM to the leader: pause {pause:.2f} s, {count} writes")
-    check(pause < slowdown.scaled(2), f"pause of {pause:.2f} s")
     leader.start()
     testbed.whole()
     nothing_lost()
@@ -356,12 +349,9 @@ def without_a_quorum():
     check(status == 503, f"consistent read: {status} {body}")
     status, body, _ = a.get(f"{MAPS}/before?resourceVersion=0")
     check(status == 200, f"read of the local copy: {status} {body}")
-    began = time.monotonic()
     status, _, body = a.ask("POST", MAPS, config_map("nobody"))
-    took = time.monotonic() - began
-    check(status == 503, f"write: {status} {body}")
-    print(f"     a write without quorum: 503 after {took * 1000:.0f} ms")
-    check(took < slowdown.scaled(1), f"the refusal took {took:.2f} s")
+    # Only a refusal that did not wait for the other servers has this message.
+    check(status == 503 and "nothing was written: this server has no quorum" in body, f"write: {status} {body}")
     check("NO QUORUM" in testbed.command("status").stdout, "status")
 
 

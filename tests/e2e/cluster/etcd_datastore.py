@@ -501,9 +501,9 @@ def etcd_hangs():
         wait_for("/readyz fails", lambda: a.ask("GET", "/readyz")[0] != 200, HANGS + 1)
         print(f"     etcd that hangs is noticed after {time.monotonic() - began:.1f} s")
         wait_for("the connection is given up", lambda: a.metric("skiff_etcd_connected") == 0, HANGS + 1)
-        began = time.monotonic()
         status, document, _ = a.ask("POST", MAPS, config_map("nobody"))
-        check(status == 503 and time.monotonic() - began < 2, f"{status} {document}")
+        # Only a refusal that did not wait for etcd has this message.
+        check(status == 503 and "cannot reach its datastore" in str(document), f"{status} {document}")
         check(a.ask("GET", f"{MAPS}/counter?resourceVersion=0")[0] == 200, "read of the local copy")
     finally:
         etcd.process.send_signal(signal.SIGCONT)

@@ -80,6 +80,7 @@ def enter_namespace():
             # This machine's HTTP proxy is unreachable from the namespace.
             env = {key: value for key, value in os.environ.items() if not key.lower().endswith("_proxy")}
             env.update(SKIFF_E2E_NETNS=name, KUBECACHEDIR=kinds)
+            env.setdefault("GOGC", "400")  # kubectl otherwise collects garbage several times while it starts
             # With the developer's terminal as its input, a command that deletes data would ask.
             command = ["ip", "netns", "exec", name, sys.executable, *sys.argv]
             done = subprocess.run(command, env=env, stdin=subprocess.DEVNULL)
@@ -145,13 +146,18 @@ def cpu_limit(seconds):
     return seconds
 
 
-def wait_for(what, probe, seconds=30.0, pause=0.1):
-    """Returns the first true result of probe()."""
+def wait_for(what, probe, seconds=30.0, pause=None):
+    """Returns the first true result of probe(), which is called every `pause` seconds.
+
+    By default that is 0.1 s at first. A probe that starts kubectl would keep half of a CPU busy at that rate, so a slow probe is
+    repeated less often as the wait gets longer."""
     seconds = slowdown.scaled(seconds)
-    end = time.monotonic() + seconds
+    began = time.monotonic()
+    end = began + seconds
     last = None
     absent = ""
     while time.monotonic() < end:
+        probed = time.monotonic()
         try:
             last = probe()
         except (KeyError, IndexError) as missing:  # a status field that has not been written yet
@@ -159,7 +165,9 @@ def wait_for(what, probe, seconds=30.0, pause=0.1):
             absent = f"; missing: {missing!r}"
         if last:
             return last
-        time.sleep(slowdown.scaled(pause))
+        now = time.monotonic()
+        default_pause = max(0.1, min(5 * (now - probed), (now - began) / 10, (end - now) / 2, 0.5))
+        time.sleep(slowdown.scaled(default_pause if pause is None else pause))
     raise Failure(f"{what}: timed out after {seconds:g} s (last result: {last!r}{absent})")
 
 
