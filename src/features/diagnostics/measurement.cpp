@@ -70,7 +70,10 @@ class GroupTest {
 
   Task<void> run(std::vector<Measurement>* out) {
     co_await on_each_node(&GroupTest::start_pods);
-    co_await on_each_node(&GroupTest::probe);
+    // In turn, because traffic from other nodes can hide a fault: the ARP requests that it causes
+    // tell every pod on the bridge its gateway's address.
+    co_await on_each_node(&GroupTest::probe_own_node);
+    co_await on_each_node(&GroupTest::probe_other_nodes);
     co_await on_each_node(&GroupTest::remove_pods);
     for (const auto& of_node : found_) out->insert(out->end(), of_node.begin(), of_node.end());
   }
@@ -143,14 +146,26 @@ class GroupTest {
         {Measurement::Outcome::passed, "node " + node.name + " starts containers"});
   }
 
-  Task<void> probe(std::size_t index) {
+  Task<void> probe_own_node(std::size_t index) {
     const TestedNode& node = nodes_[index];
     if (!node.sender) co_return;
-    ProbePlan plan = plan_probes(node, nodes_, api_);
+    auto probing = probe(index, node.sender->id, plan_own_probes(node, api_));
+    co_await std::move(probing);
+  }
+
+  Task<void> probe_other_nodes(std::size_t index) {
+    const TestedNode& node = nodes_[index];
+    if (!node.receiver) co_return;
+    auto probing = probe(index, node.receiver->id, plan_remote_probes(node, nodes_));
+    co_await std::move(probing);
+  }
+
+  Task<void> probe(std::size_t index, std::string pod_id, ProbePlan plan) {
+    std::ranges::move(plan.skipped, std::back_inserter(found_[index]));
     if (plan.subjects.empty()) co_return;
     plan.request.timeout = timeout_;
-    auto sending = send(index, http::Method::post, "/" + node.sender->id,
-                        api::to_json(plan.request.to_value()));
+    auto sending =
+        send(index, http::Method::post, "/" + pod_id, api::to_json(plan.request.to_value()));
     const Result<api::Value> list = co_await std::move(sending);
     const auto results = list ? agent::parse_probe_results(*list, plan.subjects.size())
                               : Result<std::vector<agent::ProbeResult>>(list.error());
@@ -158,9 +173,8 @@ class GroupTest {
       add_error(index, results.error());
       co_return;
     }
-    std::ranges::move(summarize_probes(node.name, plan, *results),
+    std::ranges::move(summarize_probes(nodes_[index].name, plan, *results),
                       std::back_inserter(found_[index]));
-    std::ranges::move(plan.skipped, std::back_inserter(found_[index]));
   }
 
   Task<void> remove_pods(std::size_t index) {

@@ -75,22 +75,22 @@ class PlanBuilder {
     }
   }
 
-  void add_pods(std::span<const TestedNode> group) {
+  void add_local_pod() {
+    if (!node_.receiver) return;
+    for (const netlink::IpAddress& address : node_.receiver->addresses)
+      add_echo(Target::local_pods, address, address.to_string());
+  }
+
+  void add_remote_pods(std::span<const TestedNode> group) {
     bool separated = false;
     for (const TestedNode& peer : group) {
-      if (!peer.receiver) continue;
-      const bool local = &peer == &node_;
-      if (!local && is_separated_by_nat(node_, peer)) {
+      if (!peer.receiver || &peer == &node_) continue;
+      if (is_separated_by_nat(node_, peer)) {
         separated = true;
         continue;
       }
-      for (const netlink::IpAddress& address : peer.receiver->addresses) {
-        for (const agent::Probe::Kind kind :
-             {agent::Probe::Kind::tcp_echo, agent::Probe::Kind::udp_echo}) {
-          add(local ? Target::local_pods : Target::remote_pods, {kind, address, agent::kEchoPort},
-              local ? address.to_string() : "node " + peer.name);
-        }
-      }
+      for (const netlink::IpAddress& address : peer.receiver->addresses)
+        add_echo(Target::remote_pods, address, "node " + peer.name);
     }
     if (!separated || !pod_.behind_nat) return;
     plan_.skipped.push_back(
@@ -118,6 +118,11 @@ class PlanBuilder {
   }
 
  private:
+  void add_echo(Target target, const netlink::IpAddress& address, const std::string& name) {
+    add(target, {agent::Probe::Kind::tcp_echo, address, agent::kEchoPort}, name);
+    add(target, {agent::Probe::Kind::udp_echo, address, agent::kEchoPort}, name);
+  }
+
   void add(Target target, const agent::Probe& probe, std::string name = "") {
     if (!has_family(pod_, probe.address)) return;
     truncated_ = plan_.request.probes.size() == agent::kMaxProbes;
@@ -144,12 +149,17 @@ struct ProbeFailures {
 
 }  // namespace
 
-ProbePlan plan_probes(const TestedNode& node, std::span<const TestedNode> group,
-                      const ApiAddresses& api) {
+ProbePlan plan_own_probes(const TestedNode& node, const ApiAddresses& api) {
   PlanBuilder builder(node);
   builder.add_node_services(api);
-  builder.add_pods(group);
+  builder.add_local_pod();
   builder.add_ingress_ports();
+  return std::move(builder).finish();
+}
+
+ProbePlan plan_remote_probes(const TestedNode& node, std::span<const TestedNode> group) {
+  PlanBuilder builder(node);
+  builder.add_remote_pods(group);
   return std::move(builder).finish();
 }
 

@@ -41,9 +41,11 @@ struct ProbePlan {
   std::vector<Measurement> skipped;
 };
 
-// `node` has a sender, and is an element of `group`.
-ProbePlan plan_probes(const TestedNode& node, std::span<const TestedNode> group,
-                      const ApiAddresses& api);
+// The probes that a node's sender runs. `node` has a sender.
+ProbePlan plan_own_probes(const TestedNode& node, const ApiAddresses& api);
+// The probes of other nodes' pods, which its receiver runs. `node` has both pods, and is an element
+// of `group`.
+ProbePlan plan_remote_probes(const TestedNode& node, std::span<const TestedNode> group);
 
 // One measurement for each target of the plan. `results` has an element for each probe.
 std::vector<Measurement> summarize_probes(const std::string& node, const ProbePlan& plan,

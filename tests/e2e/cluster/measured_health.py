@@ -105,6 +105,7 @@ def faults():
     range_of_a = get("node", "a")["spec"]["podCIDR"]
     half_of_a = range_of_a.replace("/24", "/25")
     layers, program = b.data / "runtime/containers", next(b.data.glob("images/**/skiff"))
+    arp_ignore = "/proc/sys/net/ipv4/conf/skiff0/arp_ignore"
     return {
         "the switch checks source addresses": (in_switch(f"ip saddr {PODS} drop"), remote),
         "pod traffic passes in one direction": (in_switch(f"ip daddr {range_of_a} drop"), remote),
@@ -131,6 +132,7 @@ def faults():
             local,
         ),
         "the gateway has no ARP": (on_b("ip link set skiff0 arp off", "ip link set skiff0 arp on"), dns),
+        "the gateway ignores ARP": (on_b(f"echo 8 > {arp_ignore}", f"echo 0 > {arp_ignore}"), dns),
         "the TTL is too low": (rule_on_b("iifname skiff0 ip ttl set 1"), local),
         "payloads are corrupted": (rule_on_b(f"ip daddr {PODS} ip protocol udp @th,64,16 set 0"), local),
         "connection tracking is off": (rule_on_b("iifname skiff0 notrack"), api),

@@ -22,7 +22,9 @@ TestedNode tested_node(const char* name, const char* pod) {
 std::vector<std::string> probed(const std::vector<TestedNode>& nodes, Target target) {
   const ApiAddresses api{{ip("10.43.0.1"), 443}, {{ip("192.0.2.1"), 6443}}};
   std::vector<std::string> names;
-  for (const auto& subject : plan_probes(nodes[0], nodes, api).subjects) {
+  const ProbePlan plan = target == Target::remote_pods ? plan_remote_probes(nodes[0], nodes)
+                                                       : plan_own_probes(nodes[0], api);
+  for (const auto& subject : plan.subjects) {
     if (subject.target == target && (names.empty() || names.back() != subject.name)) {
       names.push_back(subject.name);
     }
@@ -60,7 +62,7 @@ TEST_CASE("ports beyond the limit of probes are reported as untested") {
   std::vector nodes{tested_node("a", "10.42.0.2")};
   nodes[0].sender->host_addresses = {ip("192.0.2.1")};
   nodes[0].ingress_ports.assign(agent::kMaxProbes, {80, false, true, ""});
-  const ProbePlan plan = plan_probes(nodes[0], nodes, {{ip("10.43.0.1"), 443}, {}});
+  const ProbePlan plan = plan_own_probes(nodes[0], {{ip("10.43.0.1"), 443}, {}});
   CHECK(agent::ProbeRequest::parse(api::to_json(plan.request.to_value())).has_value());
   REQUIRE(plan.skipped.size() == 1);
   CHECK(plan.skipped[0].outcome == Measurement::Outcome::unknown);
