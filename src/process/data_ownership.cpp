@@ -30,6 +30,7 @@ constexpr std::string_view kDataEntries[] = {
     "before-upgrade",
     "cluster-cidr",
     "cni",
+    "cri-socket",
     "created-snapshots",
     "crashes",
     "damaged",
