@@ -75,7 +75,7 @@ class Systemd final : public ServiceManager {
     // Pods belong to their shims and outlive the server: only the server itself is stopped.
     const std::string unit = R"([Unit]
 Description=skiff: Kubernetes in a single binary
-After=network-online.target nss-lookup.target
+After=network-online.target nss-lookup.target containerd.service crio.service
 Wants=network-online.target
 StartLimitIntervalSec=0
 )" + mount_requirement(spec.data_dir) +

@@ -88,8 +88,8 @@ Task<void> EvictionManager::run() {
 }
 
 Task<Signals> EvictionManager::read_signals() {
-  auto read_usage = [root = options_.root_dir] {
-    return Signals{read_node_usage(), read_disk_usage(root)};
+  auto read_usage = [root = options_.root_dir, images = runtime_.info().image_directory] {
+    return measure_signals(root, images);
   };
   co_return co_await env_.blocking->run(std::move(read_usage));
 }
@@ -98,12 +98,13 @@ Task<void> EvictionManager::synchronize() {
   record_used_images();
   Signals signals = co_await read_signals();
   const auto over_high_threshold = [&] {
-    return used_percent(signals.disk) > static_cast<std::uint64_t>(options_.image_gc_high);
+    return used_percent(signals.image_disk()) > static_cast<std::uint64_t>(options_.image_gc_high);
   };
   // Deleted volumes are kept only for undo, so they are given up before anything else.
   const auto low_on_disk = [&] {
-    const auto on_disk = [](const ThresholdBreach& b) { return b.condition == "DiskPressure"; };
-    return over_high_threshold() || std::ranges::any_of(thresholds_met(hard_, signals), on_disk) ||
+    const auto on_disk = [](const ThresholdBreach& b) { return b.on_pod_disk; };
+    return (over_high_threshold() && !signals.separate_image_disk) ||
+           std::ranges::any_of(thresholds_met(hard_, signals), on_disk) ||
            std::ranges::any_of(thresholds_met(soft_, signals), on_disk);
   };
   while (low_on_disk()) {
@@ -114,7 +115,7 @@ Task<void> EvictionManager::synchronize() {
   if (over_high_threshold()) {
     if (runtime::ImageStore* store = images_.store()) co_await store->remove_compressed();
     signals = co_await read_signals();
-    if (over_high_threshold()) co_await collect_images(signals.disk);
+    if (over_high_threshold()) co_await collect_images(signals.image_disk());
     signals = co_await read_signals();
   }
   const std::vector<ThresholdBreach> hard = thresholds_met(hard_, signals);
@@ -220,9 +221,11 @@ Task<bool> EvictionManager::evict_one(ThresholdBreach breach, Duration grace) {
       if (memory) c.usage += u.usage.memory_working_set;
       if (breach.resource == "pids") c.usage += u.usage.processes;
     }
-    if (breach.condition == "DiskPressure") {
+    if (breach.on_pod_disk) {
       const sys::TreeUsage directories = co_await directory_usage(pod);
       c.usage += breach.resource == "inodes" ? directories.files : directories.bytes;
+    }
+    if (breach.on_image_disk) {
       const std::string sandbox = worker->sandbox();
       const Result<runtime::SandboxDiskUsage> in_runtime = co_await runtime_.disk_usage(sandbox);
       if (in_runtime) {

@@ -1,5 +1,7 @@
 #include "node/pressure.hpp"
 
+#include <sys/stat.h>
+
 #include <algorithm>
 #include <charconv>
 #include <tuple>
@@ -24,6 +26,12 @@ struct SignalDefinition {
 Observation memory(const Signals& s) { return {s.node.memory_available, s.node.memory_total}; }
 Observation bytes(const Signals& s) { return {s.disk.available, s.disk.capacity}; }
 Observation inodes(const Signals& s) { return {s.disk.inodes_free, s.disk.inodes}; }
+Observation image_bytes(const Signals& s) {
+  return {s.image_disk().available, s.image_disk().capacity};
+}
+Observation image_inodes(const Signals& s) {
+  return {s.image_disk().inodes_free, s.image_disk().inodes};
+}
 Observation pids(const Signals& s) {
   return {s.node.max_processes - std::min(s.node.max_processes, s.node.processes),
           s.node.max_processes};
@@ -33,8 +41,8 @@ constexpr SignalDefinition kSignals[] = {
     {"memory.available", "MemoryPressure", "memory", memory},
     {"nodefs.available", "DiskPressure", "ephemeral-storage", bytes},
     {"nodefs.inodesFree", "DiskPressure", "inodes", inodes},
-    {"imagefs.available", "DiskPressure", "ephemeral-storage", bytes},
-    {"imagefs.inodesFree", "DiskPressure", "inodes", inodes},
+    {"imagefs.available", "DiskPressure", "ephemeral-storage", image_bytes},
+    {"imagefs.inodesFree", "DiskPressure", "inodes", image_inodes},
     {"pid.available", "PIDPressure", "pids", pids},
 };
 
@@ -73,6 +81,17 @@ Result<Threshold> parse_threshold(std::string_view text) {
 
 }  // namespace
 
+Signals measure_signals(const std::string& root_dir, const std::string& image_directory) {
+  Signals out{read_node_usage(), read_disk_usage(root_dir)};
+  struct stat root {};
+  struct stat images {};
+  if (::stat(root_dir.c_str(), &root) == 0 && ::stat(image_directory.c_str(), &images) == 0 &&
+      root.st_dev != images.st_dev) {
+    out.separate_image_disk = read_disk_usage(image_directory);
+  }
+  return out;
+}
+
 Result<std::vector<Threshold>> parse_thresholds(std::string_view text) {
   std::vector<Threshold> out;
   while (!text.empty()) {
@@ -95,7 +114,10 @@ std::vector<ThresholdBreach> thresholds_met(const std::vector<Threshold>& thresh
                                           t.fraction * static_cast<double>(observed.capacity));
     // Skip file systems that report no capacity.
     if (observed.capacity == 0 || observed.available >= minimum) continue;
-    out.push_back({signal->condition, signal->resource, t.text, observed.available, t.signal});
+    const bool pods = t.signal.starts_with("nodefs."), images = t.signal.starts_with("imagefs.");
+    const bool both = (pods || images) && !signals.separate_image_disk;
+    out.push_back({signal->condition, signal->resource, t.text, observed.available, t.signal,
+                   pods || both, images || both});
   }
   return out;
 }

@@ -1,7 +1,8 @@
-// Eviction thresholds and pod ranking (Kubernetes, "Node-pressure Eviction"). Pure functions.
+// Eviction thresholds and pod ranking (Kubernetes, "Node-pressure Eviction").
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -13,8 +14,14 @@ namespace skiff::kubelet {
 
 struct Signals {
   NodeUsage node;
-  DiskUsage disk;  // of the file system that holds pods and images
+  DiskUsage disk;  // of the file system that holds the pods' volumes and logs
+  std::optional<DiskUsage> separate_image_disk = {};  // for images and writable layers
+
+  const DiskUsage& image_disk() const { return separate_image_disk ? *separate_image_disk : disk; }
 };
+
+// `image_directory` is as in runtime::RuntimeInfo. Blocks.
+Signals measure_signals(const std::string& root_dir, const std::string& image_directory);
 
 // "memory.available<100Mi".
 struct Threshold {
@@ -33,6 +40,8 @@ struct ThresholdBreach {
   std::string threshold;
   std::uint64_t available = 0;
   std::string signal;  // the threshold's
+  // Whose files count against it. With one file system, a disk signal has both.
+  bool on_pod_disk = false, on_image_disk = false;
 };
 std::vector<ThresholdBreach> thresholds_met(const std::vector<Threshold>& thresholds,
                                             const Signals& signals);

@@ -1,5 +1,6 @@
 #include "stats/stats.hpp"
 
+#include "node/pressure.hpp"
 #include "skiff/wellknown/forwarded_ports.hpp"
 #include "stats/process_usage.hpp"
 
@@ -170,14 +171,10 @@ Value StatsProvider::node_stats(const NodeUsage& usage,
 
 Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
   const auto containers = co_await runtime_.container_stats("");
-  struct HostUsage {
-    NodeUsage node;
-    DiskUsage disk;
+  auto read_usage = [root = options_.root_dir, images = runtime_.info().image_directory] {
+    return measure_signals(root, images);
   };
-  auto read_usage = [root = options_.root_dir] {
-    return HostUsage{read_node_usage(), read_disk_usage(root)};
-  };
-  const HostUsage host = co_await env_.blocking->run(std::move(read_usage));
+  const Signals host = co_await env_.blocking->run(std::move(read_usage));
   const auto node_usage = co_await measure_node(host.node);
   const WallTime at = env_.clock->wall();
   std::erase_if(samples_, [&](const auto& s) { return at - s.second.at > kSampleTtl; });
@@ -186,7 +183,7 @@ Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
     const std::string now = format_time(at);
     const std::uint64_t used = host.disk.capacity - host.disk.available;
     node.set("fs", disk_stats(host.disk, used, now));
-    node.member("runtime").set("imageFs", disk_stats(host.disk, images_.used_bytes(), now));
+    node.member("runtime").set("imageFs", disk_stats(host.image_disk(), images_.used_bytes(), now));
   }
   std::map<std::string, int> pids = network_processes();
   VolumeManager::UsageByPod claims;

@@ -28,14 +28,12 @@ Task<Result<RuntimeInfo>> inspect_runtime(const Client* client) {
   RuntimeInfo info;
   info.name = version->text(2);
   info.version = version->text(3);
-  // Older runtimes lack this call. They refuse each pod if their driver is systemd.
-  const auto config = co_await client->call("RuntimeService/RuntimeConfig", empty, kQueryTimeout);
-  if (config && config->has(1) && config->message(1).number(1) == 0) {
-    co_return invalid(info.name + " uses the systemd cgroup driver; configure it for cgroupfs");
-  }
   SKIFF_CO_TRY(const Reply status,
                co_await client->call("RuntimeService/Status", empty, kQueryTimeout));
   decode_runtime_status(status, info);
+  SKIFF_CO_TRY(const Reply disks,
+               co_await client->call("ImageService/ImageFsInfo", empty, kQueryTimeout));
+  info.image_directory = disks.message(1).message(2).text(1);
   co_return info;
 }
 
@@ -46,7 +44,6 @@ RemoteRuntime::RemoteRuntime(Env env, RemoteOptions options, std::unique_ptr<sys
       cgroups_(std::move(cgroups)),
       events_(env.executor, RuntimeOptions().max_events),
       refreshing_(env.executor),
-      qos_mutex_(env.executor),
       isolated_(env),
       tasks_(env.executor) {}
 
@@ -71,6 +68,11 @@ Task<void> RemoteRuntime::close() {
   events_.close();
   tasks_.cancel();
   co_await tasks_.join();
+  if (!removed_slice_ || !sandboxes_.empty()) co_return;
+  // The node's last pod is gone, as after an uninstall.
+  auto remove = [this] { return slices_->remove(""); };
+  const Result<void> removed = co_await cgroup_thread_.run(std::move(remove));
+  if (!removed) log::warn("runtime", "failed to remove the slices", {{"error", removed.error()}});
 }
 
 Task<void> RemoteRuntime::follow() {
@@ -158,6 +160,8 @@ Task<Result<void>> RemoteRuntime::refresh_sandbox(std::string id) {
   if (reply) {
     SandboxStatus status = decode_sandbox(reply->message(1));
     co_await load_resources(id, &status.config.resources);
+    if (status.state == SandboxState::ready && !status.config.host_network)
+      status.netns_path = co_await netns_path(id);
     sandboxes_[id] = std::move(status);
   }
   const auto known = sandboxes_.find(id);
@@ -166,6 +170,17 @@ Task<Result<void>> RemoteRuntime::refresh_sandbox(std::string id) {
   const bool ready = known->second.state == SandboxState::ready;
   emit(ready ? RuntimeEvent::Type::sandbox_started : RuntimeEvent::Type::sandbox_stopped, id);
   co_return Result<void>();
+}
+
+// Only component pods need it, so a runtime that does not name it still runs all others.
+Task<std::string> RemoteRuntime::netns_path(std::string sandbox_id) {
+  auto asking = client_.details(sandbox_id, "info");
+  const Result<api::Value> details = co_await std::move(asking);
+  if (!details) co_return "";
+  for (const api::Value& entry : (*details)["runtimeSpec"]["linux"]["namespaces"].items()) {
+    if (entry["type"].as_string() == "network") co_return entry["path"].as_string();
+  }
+  co_return "";
 }
 
 Task<Result<void>> RemoteRuntime::refresh_container(std::string id) {

@@ -1,5 +1,6 @@
 #include "remote/client.hpp"
 
+#include "skiff/api/codec.hpp"
 #include "skiff/grpc/grpc.hpp"
 #include "skiff/grpc/status.hpp"
 #include "skiff/runtime/error_reasons.hpp"
@@ -59,6 +60,16 @@ Task<Result<Reply>> Client::call(const char* method, std::string request, Durati
 
 Task<Result<Reply>> Client::call_on(const char* method, const std::string& id) const {
   return call(method, grpc::Message().text(1, id).take());
+}
+
+Task<Result<api::Value>> Client::details(std::string id, const char* key) const {
+  grpc::Message request;
+  request.text(1, id).number(id.empty() ? 1 : 2, 1);
+  const char* method = id.empty() ? "RuntimeService/Status" : "RuntimeService/PodSandboxStatus";
+  auto asking = call(method, request.take());
+  SKIFF_CO_TRY(const Reply reply, co_await std::move(asking));
+  Result<api::Value> document = api::parse_json(reply.entry(2, key));
+  co_return document ? std::move(*document) : api::Value();
 }
 
 }  // namespace skiff::runtime::remote

@@ -4,6 +4,7 @@
 
 #include <memory>
 
+#include "skiff/api/value.hpp"
 #include "skiff/base/env.hpp"
 #include "skiff/grpc/message.hpp"
 
@@ -35,6 +36,9 @@ class Client {
                            Duration timeout = kTimeout) const;
   // For the requests that have only an ID.
   Task<Result<Reply>> call_on(const char* method, const std::string& id) const;
+  // Not part of the CRI proper: the JSON document `key` of a verbose status, or null. `id` is that
+  // of a sandbox, or "" for the runtime itself.
+  Task<Result<api::Value>> details(std::string id, const char* key) const;
 
  private:
   Env env_;

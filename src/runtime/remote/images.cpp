@@ -7,6 +7,7 @@
 #include "skiff/base/files.hpp"
 #include "skiff/base/mutex.hpp"
 #include "skiff/runtime/image_names.hpp"
+#include "skiff/runtime/pause_image.hpp"
 #include "skiff/runtime/remote.hpp"
 
 namespace skiff::runtime::remote {
@@ -34,6 +35,7 @@ class RemoteImages final : public ImageService {
         saving_(env.executor) {}
 
   Task<Result<Image>> resolve(std::string ref) override {
+    if (ref == kPauseImage) co_return Image();  // without an ID, it is the sandbox's image
     const auto name = ImageReference::parse(ref);
     const bool is_id = ref.starts_with("sha256:") ||
                        ref.find_first_not_of("0123456789abcdef") == std::string::npos;
@@ -75,6 +77,9 @@ class RemoteImages final : public ImageService {
     SKIFF_CO_TRY(const Image image, co_await resolve(ref));
     if (in_use_ && in_use_(image.id))
       co_return Error{Code::conflict, "image \"" + ref + "\" is in use by a container"};
+    SKIFF_CO_TRY(const std::string sandbox_image, co_await sandbox_image_id());
+    if (image.pinned || image.id == sandbox_image)
+      co_return Error{Code::conflict, "image \"" + ref + "\" is needed by the container runtime"};
     if (image.tags.size() > 1 && ref != image.id) {
       co_return Error{Code::conflict, "the CRI cannot remove just one name of \"" + ref +
                                           "\"; to remove all of them, name " + image.id};
@@ -93,6 +98,18 @@ class RemoteImages final : public ImageService {
   ImageStore* store() noexcept override { return nullptr; }
 
  private:
+  // containerd before 1.6.22 does not pin it, and a node without its registry cannot get it back.
+  Task<Result<std::string>> sandbox_image_id() {
+    const std::string runtime;
+    auto asking = client_.details(runtime, "config");
+    SKIFF_CO_TRY(const api::Value config, co_await std::move(asking));
+    const std::string name = config["sandboxImage"].as_string();
+    if (name.empty()) co_return std::string();
+    auto finding = client_.call("ImageService/ImageStatus", image_request(name));
+    SKIFF_CO_TRY(const Reply reply, co_await std::move(finding));
+    co_return reply.message(1).text(1);
+  }
+
   Image decode(const Reply& message) const {
     Image image;
     image.id = message.text(1);

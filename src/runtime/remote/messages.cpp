@@ -2,6 +2,7 @@
 
 #include "cri/codec.hpp"
 #include "cri/files.hpp"
+#include "remote/systemd_slices.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/runtime/cgroup_name.hpp"
 #include "skiff/runtime/image_user.hpp"
@@ -13,6 +14,7 @@ using grpc::Message;
 
 // What the CRI does not return is kept in this annotation, so it lives as long as its object.
 constexpr const char* kConfigAnnotation = "skiff.io/config";
+constexpr const char* kCgroupDriverAnnotation = "skiff.io/cgroup-driver";
 
 enum NamespaceMode : std::uint8_t { kOfPod = 0, kOfContainer = 1, kOfNode = 2, kOfTarget = 3 };
 enum ProfileType : std::uint8_t { kRuntimeDefault = 0, kUnconfined = 1, kLocalhost = 2 };
@@ -128,6 +130,17 @@ api::Value saved_config(const Reply& status, std::uint32_t annotations) {
 
 }  // namespace
 
+void set_cgroup_driver(SandboxConfig& config, CgroupDriver driver) {
+  config.annotations[kCgroupDriverAnnotation] =
+      driver == CgroupDriver::systemd ? "systemd" : "cgroupfs";
+}
+
+CgroupDriver cgroup_driver_of(const SandboxConfig& config) {
+  const auto found = config.annotations.find(kCgroupDriverAnnotation);
+  const bool systemd = found != config.annotations.end() && found->second == "systemd";
+  return systemd ? CgroupDriver::systemd : CgroupDriver::cgroupfs;
+}
+
 std::string encode_resources(const Resources& r) {
   Message out;
   out.number(1, r.cpu_period_us).number(2, as_varint(r.cpu_quota_us)).number(3, r.cpu_shares);
@@ -159,7 +172,9 @@ std::string encode_sandbox(const SandboxConfig& c, const RemoteOptions& options)
   Message security, linux_config;
   security.item(1, namespace_options(c, "")).number(6, c.privileged);
   security.item(9, security_profile(kRuntimeDefault));
-  linux_config.text(1, "/" + cgroup_name(options.state_dir) + "/" + pod_cgroup(c));
+  const std::string root = cgroup_name(options.state_dir), group = pod_cgroup(c);
+  const bool systemd = cgroup_driver_of(c) == CgroupDriver::systemd;
+  linux_config.text(1, systemd ? slice_path(root, group) : "/" + root + "/" + group);
   linux_config.item(2, security.take()).map(3, c.sysctls).item(5, encode_resources(c.resources));
   return out.item(8, linux_config.take()).take();
 }

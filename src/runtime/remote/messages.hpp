@@ -9,6 +9,11 @@ namespace skiff::runtime::remote {
 // Sandboxes and containers have this label, with the node's cgroup_name().
 inline constexpr const char* kOwnerLabel = "skiff.io/node-instance";
 
+enum class CgroupDriver : std::uint8_t { cgroupfs, systemd };
+// A sandbox keeps the driver that it was created with, also if the runtime's configuration changes.
+void set_cgroup_driver(SandboxConfig& config, CgroupDriver driver);
+CgroupDriver cgroup_driver_of(const SandboxConfig& config);
+
 std::string encode_sandbox(const SandboxConfig& config, const RemoteOptions& options);
 // Fails with invalid if the runtime would ignore a part of the configuration.
 Result<void> check_supported(const ContainerConfig& config, const SandboxConfig& pod,

@@ -3,8 +3,9 @@
 #include "remote/host_files.hpp"
 #include "remote/remote_runtime.hpp"
 #include "remote/streams.hpp"
-#include "skiff/api/codec.hpp"
+#include "remote/systemd_slices.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/runtime/cgroup_name.hpp"
 
 namespace skiff::runtime::remote {
 namespace {
@@ -31,6 +32,31 @@ Task<Result<void>> RemoteRuntime::end(const char* method, std::string id) {
   co_return Result<void>();
 }
 
+// As upstream, the node uses the driver of the runtime's default handler (KEP-4033).
+Task<Result<CgroupDriver>> RemoteRuntime::cgroup_driver() {
+  const std::string empty;
+  const Result<Reply> reply = co_await client_.call("RuntimeService/RuntimeConfig", empty);
+  if (!reply && reply.error().code != Code::not_acceptable) co_return reply.error();
+  bool systemd = reply && reply->has(1) && reply->message(1).number(1) == 0;
+  if (!reply) {  // containerd 1.x lacks that call, but shows its configuration
+    auto asking = client_.details(empty, "config");
+    SKIFF_CO_TRY(const api::Value config, co_await std::move(asking));
+    const api::Value& containerd = config["containerd"];
+    const api::Value& handler =
+        containerd["runtimes"][containerd["defaultRuntimeName"].as_string()];
+    systemd = handler["options"]["SystemdCgroup"].as_bool();
+  }
+  co_return systemd ? CgroupDriver::systemd : CgroupDriver::cgroupfs;
+}
+
+Result<sys::Cgroups*> RemoteRuntime::cgroups_of(const SandboxConfig& config) {
+  if (cgroup_driver_of(config) == CgroupDriver::cgroupfs) return cgroups_.get();
+  if (!slices_) {
+    SKIFF_TRY(slices_, make_systemd_slices(cgroup_name(options_.state_dir)));
+  }
+  return slices_.get();
+}
+
 Task<Result<std::string>> RemoteRuntime::run_sandbox(SandboxConfig config) {
   if (config.user_namespace)
     co_return invalid("hostUsers: false requires the built-in container runtime");
@@ -40,36 +66,38 @@ Task<Result<std::string>> RemoteRuntime::run_sandbox(SandboxConfig config) {
     if (other.config.uid == config.uid && other.config.attempt == config.attempt)
       SKIFF_CO_CHECK(co_await remove_sandbox(other.id));
   }
-  auto create = [cgroups = cgroups_, config]() -> Result<void> {
+  SKIFF_CO_TRY(const CgroupDriver driver, co_await cgroup_driver());
+  set_cgroup_driver(config, driver);
+  SKIFF_CO_TRY(sys::Cgroups* const cgroups, cgroups_of(config));
+  auto create = [cgroups, config]() -> Result<void> {
     SKIFF_CHECK(cgroups->create(pod_cgroup(config)));
     return cgroups->set_limits(pod_cgroup(config), cgroup_limits(config.resources));
   };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(create)));
+  SKIFF_CO_CHECK(co_await cgroup_thread_.run(std::move(create)));
   grpc::Message request;
   request.item(1, encode_sandbox(config, options_)).text(2, config.runtime_handler);
   auto running = client_.call("RuntimeService/RunPodSandbox", request.take(), 2 * Client::kTimeout);
   const Result<Reply> reply = co_await std::move(running);
   if (!reply) {
-    auto remove = [cgroups = cgroups_, group = pod_cgroup(config)] {
-      return cgroups->remove(group);
-    };
-    (void)co_await env_.blocking->run(std::move(remove));  // fails if another sandbox uses it
+    auto remove = [cgroups, group = pod_cgroup(config)] { return cgroups->remove(group); };
+    (void)co_await cgroup_thread_.run(std::move(remove));  // fails if another sandbox uses it
     co_return reply.error();
   }
   const std::string id = reply->text(1);
   SKIFF_CO_CHECK(co_await refresh_sandbox(id));
-  co_await update_qos_shares();
+  co_await update_qos_shares(config);
   co_return id;
 }
 
 Task<Result<void>> RemoteRuntime::stop_sandbox(std::string id) {
-  if (!sandboxes_.contains(id)) co_return Result<void>();
+  const Result<SandboxStatus> sandbox = sandbox_status(id);
+  if (!sandbox) co_return Result<void>();
   SKIFF_CO_CHECK(co_await end("RuntimeService/StopPodSandbox", id));
   const std::vector<std::string> containers = containers_of(id);
   for (const std::string& container : containers)
     SKIFF_CO_CHECK(co_await refresh_container(container));
   SKIFF_CO_CHECK(co_await refresh_sandbox(id));
-  co_await update_qos_shares();
+  co_await update_qos_shares(sandbox->config);
   const std::string all_containers;
   co_return co_await release_sub_paths(id, all_containers);
 }
@@ -83,55 +111,53 @@ Task<Result<void>> RemoteRuntime::remove_sandbox(std::string id) {
     SKIFF_CO_CHECK(co_await remove_container(container));
   SKIFF_CO_CHECK(co_await end("RuntimeService/RemovePodSandbox", id));
   const bool last = std::ranges::none_of(sandboxes_, [&](const auto& other) {
-    return other.first != id && other.second.config.uid == sandbox->config.uid;
+    return other.first != id && other.second.config.uid == sandbox->config.uid &&
+           cgroup_driver_of(other.second.config) == cgroup_driver_of(sandbox->config);
   });
-  auto remove = [cgroups = cgroups_, group = pod_cgroup(sandbox->config), last,
-                 file = resources_file(id)] {
+  SKIFF_CO_TRY(sys::Cgroups* const cgroups, cgroups_of(sandbox->config));
+  auto remove = [cgroups, group = pod_cgroup(sandbox->config), last, file = resources_file(id)] {
     ::unlink(file.c_str());
     return last ? cgroups->remove(group) : Result<void>();
   };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(remove)));
+  SKIFF_CO_CHECK(co_await cgroup_thread_.run(std::move(remove)));
+  removed_slice_ = removed_slice_ || cgroups == slices_.get();
   const KeyedMutex::Lock lock = co_await refreshing_.lock(id);
   emit(RuntimeEvent::Type::sandbox_removed, id);
   sandboxes_.erase(id);
   co_return Result<void>();
 }
 
-Task<void> RemoteRuntime::update_qos_shares() {
-  const Mutex::Lock lock = co_await qos_mutex_.lock();
+Task<void> RemoteRuntime::update_qos_shares(SandboxConfig config) {
+  const Result<sys::Cgroups*> cgroups = cgroups_of(config);
   std::uint64_t burstable = 0;
   for (const auto& [id, s] : sandboxes_) {
     if (s.state == SandboxState::ready && s.config.qos_class == "burstable")
       burstable += s.config.resources.cpu_shares;
   }
-  auto work = [burstable, cgroups = cgroups_] { return set_qos_shares(*cgroups, burstable); };
-  const Result<void> set = co_await env_.blocking->run(std::move(work));
+  auto work = [burstable, &cgroups] {
+    return cgroups ? set_qos_shares(**cgroups, burstable) : Result<void>(cgroups.error());
+  };
+  const Result<void> set = co_await cgroup_thread_.run(std::move(work));
   if (!set)
     log::warn("runtime", "failed to set the QoS classes' CPU shares", {{"error", set.error()}});
 }
 
 Task<Result<void>> RemoteRuntime::update_sandbox_resources(std::string id, Resources resources) {
   SKIFF_CO_TRY(const SandboxStatus sandbox, sandbox_status(id));
-  std::vector<std::string> exited = containers_of(id);
-  std::erase_if(exited, [this](const std::string& c) {
-    return containers_.at(c).state != ContainerState::exited;
-  });
-  auto work = [&] { return resize_pod_cgroup(*cgroups_, sandbox.config, exited, resources); };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(work)));
+  SKIFF_CO_TRY(sys::Cgroups* const cgroups, cgroups_of(sandbox.config));
+  // A runtime removes the cgroups of containers that have exited.
+  auto work = [&] { return resize_pod_cgroup(*cgroups, sandbox.config, {}, resources); };
+  SKIFF_CO_CHECK(co_await cgroup_thread_.run(std::move(work)));
   SKIFF_CO_CHECK(co_await save_resources(id, resources));
   SKIFF_CO_CHECK(co_await refresh_sandbox(id));
-  co_await update_qos_shares();
+  co_await update_qos_shares(sandbox.config);
   co_return Result<void>();
 }
 
-// Not part of the CRI proper: the runtime names it in its verbose status.
 Task<Result<std::string>> RemoteRuntime::sandbox_image(std::string sandbox_id) {
-  auto asking = client_.call("RuntimeService/PodSandboxStatus",
-                             grpc::Message().text(1, sandbox_id).number(2, 1).take());
-  SKIFF_CO_TRY(const Reply reply, co_await std::move(asking));
-  const Result<api::Value> details = api::parse_json(reply.entry(2, "info"));
-  if (details && !(*details)["image"].as_string().empty())
-    co_return (*details)["image"].as_string();
+  auto asking = client_.details(sandbox_id, "info");
+  SKIFF_CO_TRY(const api::Value details, co_await std::move(asking));
+  if (!details["image"].as_string().empty()) co_return details["image"].as_string();
   co_return unavailable(info_.name + " does not tell which image its sandboxes use");
 }
 
@@ -292,8 +318,9 @@ Task<Result<std::vector<ContainerUsage>>> RemoteRuntime::container_stats(std::st
 
 Task<Result<Usage>> RemoteRuntime::sandbox_stats(std::string id) {
   SKIFF_CO_TRY(const SandboxStatus sandbox, sandbox_status(id));
+  SKIFF_CO_TRY(const sys::Cgroups* const cgroups, cgroups_of(sandbox.config));
   auto work = [&, at = env_.clock->wall()]() -> Result<Usage> {
-    SKIFF_TRY(auto stats, cgroups_->stats(pod_cgroup(sandbox.config)));
+    SKIFF_TRY(auto stats, cgroups->stats(pod_cgroup(sandbox.config)));
     return Usage{std::move(stats), at};
   };
   co_return co_await env_.blocking->run(std::move(work));

@@ -4,7 +4,6 @@
 #include "remote/messages.hpp"
 #include "skiff/base/isolated_calls.hpp"
 #include "skiff/base/keyed_mutex.hpp"
-#include "skiff/base/mutex.hpp"
 
 namespace skiff::runtime::remote {
 
@@ -53,6 +52,7 @@ class RemoteRuntime final : public Runtime {
   // cache as ended, so that the kubelet does not take its container for one that has yet to run.
   Task<Result<void>> refresh_sandbox(std::string id);
   Task<Result<void>> refresh_container(std::string id);
+  Task<std::string> netns_path(std::string sandbox_id);
   Task<void> rotate_logs();
   void emit(RuntimeEvent::Type type, const std::string& sandbox_id, std::string container_id = "");
   std::string owner_filter(std::uint32_t field) const;
@@ -69,19 +69,23 @@ class RemoteRuntime final : public Runtime {
   Task<Result<std::string>> sandbox_image(std::string sandbox_id);
   std::string sub_path_directory(const std::string& sandbox_id, const std::string& name) const;
   Task<Result<void>> release_sub_paths(std::string sandbox_id, std::string name);
-  Task<void> update_qos_shares();
+  Task<Result<CgroupDriver>> cgroup_driver();
+  Result<sys::Cgroups*> cgroups_of(const SandboxConfig& config);
+  // Of the cgroup tree that the pod is in.
+  Task<void> update_qos_shares(SandboxConfig config);
 
   Env env_;
   RemoteOptions options_;
   Client client_;
-  std::shared_ptr<sys::Cgroups> cgroups_;
+  std::unique_ptr<sys::Cgroups> cgroups_, slices_;  // the latter once a pod needs it
+  bool removed_slice_ = false;
+  BlockingPool cgroup_thread_{1};  // for changes, which wait for systemd and must not overlap
   RuntimeInfo info_;
   std::map<std::string, SandboxStatus> sandboxes_;
   std::map<std::string, ContainerStatus> containers_;
   Channel<RuntimeEvent> events_;
   bool events_lost_ = false;
   KeyedMutex refreshing_;
-  Mutex qos_mutex_;
   IsolatedCalls isolated_;
   TaskGroup tasks_;
 };

@@ -1,78 +1,36 @@
 #!/usr/bin/env python3
 """A node with --container-runtime-endpoint, on Debian's containerd and runc."""
-import contextlib
 import json
 import os
 import pathlib
 import re
-import shutil
-import signal
 import subprocess
 import sys
-import tempfile
+import threading
 
-import debian
 import harness
+from cri_node import SOCKET, CriHost, CriNode
 from harness import busybox_pod, check, text_of, wait_for
-from image_lab import ImageLab, process_with
-from private_host import Cpuset, PrivateHost, mount_hierarchy
+from image_lab import process_with
+from node_network import sh
 
 harness.fetch_kubectl()
 harness.enter_namespace()
-subprocess.run(["mount", "--make-rprivate", "/"], check=True)
-cpuset = Cpuset()
-host = PrivateHost()
-if cpuset.own:
-    mount_hierarchy("cpuset", "/sys/fs/cgroup/cpuset")
-tempfile.tempdir = "/var/lib"
-IMAGE, SOCKET = "local/busybox:1", "/run/containerd/containerd.sock"
-CONFIG = """
-version = 2
-[plugins."io.containerd.grpc.v1.cri"]
-sandbox_image = "docker.io/local/pause:1"
-restrict_oom_score_adj = true
-disable_apparmor = true
-stats_collect_period = 1
-[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
-runtime_type = "io.containerd.runc.v2"
+host = CriHost()
+IMAGE, IMAGE_DISK = "local/busybox:1", "/var/lib/containerd"
+KUBELET = """
+kind: KubeletConfiguration
+containerLogMaxSize: 16Ki
+evictionHard: {imagefs.available: 20Mi}
 """
 UNIQUE = ["sleep", f"{os.getpid()}000"]
 
 
-class Node(ImageLab):
-    containerd = registry = None
-
-    def start_containerd(self):
-        with open(self.data / "containerd.log", "ab") as log:
-            self.containerd = subprocess.Popen(["containerd", "--config", self.data / "config.toml"], stderr=log)
-        wait_for("containerd", lambda: os.path.exists(SOCKET) and self.ctr("version"))
-
-    def ctr(self, *args):
-        return subprocess.run(["ctr", "--namespace", "k8s.io", *args], capture_output=True, text=True).stdout
-
-    def container(self, name):
-        return self.json("get", "pod", name)["status"]["containerStatuses"][0]
-
-    def shell(self, name, script, **options):
-        return self.kubectl("exec", "-i", name, "--", "sh", "-c", script, **{"stdin": "", **options})
-
-    def status(self):
-        return self.skiff_command("status", "--data-dir", str(self.data), ok=False).stdout
-
-    def tail(self, lines=15):
-        return super().tail(lines) + "\n" + "\n".join(text_of(self.data / "containerd.log").splitlines()[-5:])
+class Node(CriNode):
+    registry = None
 
     def remove(self):
-        def end_processes():
-            left = host.processes()
-            for pid in left:
-                with contextlib.suppress(ProcessLookupError):
-                    os.kill(pid, signal.SIGKILL)
-            return not left
-
-        wait_for("the end of the node's processes", end_processes)
         host.remove()
-        cpuset.remove()
 
 
 node = Node()
@@ -80,11 +38,8 @@ node = Node()
 
 def start():
     """The node has pods in the built-in runtime before it changes to containerd."""
-    os.makedirs("/opt/cni/bin", exist_ok=True)
-    shutil.copy(debian.ROOT / "usr/lib/cni/loopback", "/opt/cni/bin")
-    subprocess.run(["mount", "--make-rshared", "/run"], check=True)
-    (node.data / "config.toml").write_text(CONFIG)
-    (node.data / "kubelet.yaml").write_text("kind: KubeletConfiguration\ncontainerLogMaxSize: 16Ki\nevictionHard: {}\n")
+    sh(f"mkdir {IMAGE_DISK} && mount -t tmpfs -o size=100M tmpfs {IMAGE_DISK}")
+    (node.data / "kubelet.yaml").write_text(KUBELET)
     node.flags += ["--kubelet-config", str(node.data / "kubelet.yaml")]
     node.start_containerd()
     node.start()
@@ -104,9 +59,7 @@ def start():
     node.kubectl("expose", "pod", "web", "--port=80", "--target-port=8080")
     node.wait_until_ready("web")
     built_in = process_with(*UNIQUE)
-    harness.docker_archive(node.data / "pause.tar", "local/pause:1", ["sleep", "1000000"])
-    for name in "busybox", "pause":
-        node.ctr("images", "import", node.data / f"{name}.tar")
+    node.import_into_containerd()
     node.stop()
     node.flags += ["--container-runtime-endpoint", f"unix://{SOCKET}"]
     node.start()
@@ -184,7 +137,11 @@ def container_settings():
     node.expect_refusal("escapes the volume", IMAGE, spec=spec, volumeMounts=escape)
     node.expect_refusal("image volumes", IMAGE, mounts={"/v": {"image": {"reference": IMAGE}}})
     read_only = [{"name": "v", "mountPath": "/m", "readOnly": True, "recursiveReadOnly": "Enabled"}]
-    node.expect_refusal("recursiveReadOnly", IMAGE, spec=spec, volumeMounts=read_only)
+    if not node.json("get", "nodes")["items"][0]["status"].get("runtimeHandlers"):  # containerd 1.x
+        node.expect_refusal("recursiveReadOnly", IMAGE, spec=spec, volumeMounts=read_only)
+    node.add_runtime_class("absent")
+    node.apply(busybox_pod("handler", runtimeClassName="absent"))
+    wait_for("the runtime's answer", lambda: 'no runtime for "absent"' in node.kubectl("get", "events").stdout)
     node.apply(busybox_pod("users", hostUsers=False))
     wait_for("the refusal", lambda: "hostUsers: false requires" in node.kubectl("get", "events").stdout)
 
@@ -229,6 +186,7 @@ def images():
     node.expect_refusal("ErrImageNeverPull", private)
     check(private in node.image("ls").stdout, "skiff image ls")
     check("in use" in node.image("rm", private, ok=False).stderr, "an image in use was removed")
+    check("needed by" in node.image("rm", "local/pause:1", ok=False).stderr, "the sandbox image was removed")
     check("ctr --namespace" in node.image("import", str(node.data / "pause.tar"), ok=False).stderr, "import")
     node.registry = harness.Registry(node.data, port=5001)
     node.registry.push("public", "1", ["false"])
@@ -256,8 +214,7 @@ def is_node_ready():
 def restarts():
     """The container has an exec liveness probe, which cannot run without containerd."""
     before, pid = node.container("web"), process_with(*UNIQUE)
-    node.containerd.kill()
-    node.containerd.wait()
+    node.kill_containerd()
     check("Nothing needs attention" not in node.status(), "skiff status missed that containerd is down")
     check("MISS  CRI runtime" in node.skiff_command("check", "--data-dir", str(node.data), ok=False).stdout, "check")
     wait_for("NotReady", lambda: not is_node_ready(), 90, 1)
@@ -277,6 +234,52 @@ def restarts():
     node.expect_refusal("ErrImageNeverPull", "127.0.0.1:5000/private:1")
 
 
+def restarted(name, count):
+    return node.container(name)["restartCount"] > count and node.container(name)["ready"]
+
+
+def a_killed_sandbox_is_replaced():
+    count = node.container("client")["restartCount"]
+    sandbox = 'labels."io.kubernetes.pod.name"==client,labels."io.cri-containerd.kind"==sandbox'
+    for task in node.ctr("containers", "ls", "-q", sandbox).split():
+        node.ctr("tasks", "kill", "--signal", "KILL", task)
+    wait_for("the new client", lambda: restarted("client", count) and reaches_web("client"), 90)
+
+
+def a_power_cut():
+    """At the next boot, skiff starts before containerd."""
+    count = node.container("web")["restartCount"]
+    host.end_processes()
+    sh("findmnt -Rno TARGET --list /run | tail -n +2 | sort -r | xargs -r umount --lazy; rm -rf /run/*")
+    sh("ip link del skiff0 && nft flush ruleset")
+    late = threading.Timer(1, node.start_containerd)
+    late.start()
+    node.start(60)
+    late.join()
+    wait_for("the pods", lambda: restarted("web", count) and reaches_web("client"), 120)
+
+
+def the_runtimes_disk_fills_up():
+    """The pod with the largest writable layer is evicted, although another has more on the node's own disk."""
+    name = node.json("get", "nodes")["items"][0]["metadata"]["name"]
+    summary = json.loads(node.kubectl("get", "--raw", f"/api/v1/nodes/{name}/proxy/stats/summary").stdout)["node"]
+    check(summary["runtime"]["imageFs"]["capacityBytes"] == 100 << 20 != summary["fs"]["capacityBytes"], summary)
+    fill = "busybox dd if=/dev/zero of={} bs=1M count={}; exec sleep 1000".format
+    mount, volumes = {"volumeMounts": [{"name": "v", "mountPath": "/v"}]}, [{"name": "v", "emptyDir": {}}]
+    node.apply(busybox_pod("volume", fill("/v/file", 60), mount, volumes=volumes))
+    node.apply(busybox_pod("layer", fill("/file", 30)))
+
+    def is_measured():
+        pods = json.loads(node.kubectl("get", "--raw", f"/api/v1/nodes/{name}/proxy/stats/summary").stdout)["pods"]
+        return any(p["podRef"]["name"] == "layer" and p["ephemeral-storage"]["usedBytes"] >= 30 << 20 for p in pods)
+
+    wait_for("the layer's size", is_measured, 60, 0.5)
+    disk = os.statvfs(IMAGE_DISK)
+    pathlib.Path(IMAGE_DISK, "other").write_bytes(bytes(disk.f_bavail * disk.f_frsize - (15 << 20)))
+    wait_for("the eviction", lambda: node.json("get", "pod", "layer")["status"].get("reason") == "Evicted", 60, 0.5)
+    check(node.json("get", "pod", "volume")["status"]["phase"] == "Running", "the wrong pod was evicted first")
+
+
 def uninstall():
     """It removes the node's pods from containerd, and no others."""
     node.ctr("containers", "create", f"docker.io/{IMAGE}", "foreign")
@@ -288,5 +291,6 @@ def uninstall():
 
 
 STEPS = [start, services_dns_and_policies, streams, container_settings, probes_and_log_rotation, stats_and_resize]
-STEPS += [images, status_and_check, restarts, uninstall]
+STEPS += [images, status_and_check, restarts, a_killed_sandbox_is_replaced, a_power_cut]
+STEPS += [the_runtimes_disk_fills_up, uninstall]
 sys.exit(harness.run_steps("cri_runtime", STEPS, node))
