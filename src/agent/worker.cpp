@@ -25,6 +25,7 @@
 #include "skiff/process/process.hpp"
 #include "skiff/process/version.hpp"
 #include "skiff/process/zpages.hpp"
+#include "skiff/runtime/pause_image.hpp"
 #include "skiff/wellknown/autonomous_node.hpp"
 #include "skiff/wellknown/forwarded_ports.hpp"
 
@@ -153,6 +154,8 @@ Task<Result<void>> Worker::make(const membership::Identity& identity) {
   } else if (pods || !options_.disabled("proxy")) {
     SKIFF_CO_CHECK(detect_nftables());
   }
+  if (pods && options_.pod_network == "cni" && !options_.kubelet_only())
+    component_pods_ = std::make_unique<NodeComponentPods>(env_, options_.node_name);
   if (!options_.disabled("proxy")) {
     watch_server_addresses();
     make_proxy();
@@ -295,8 +298,13 @@ Task<Result<void>> Worker::start_kubelet(TaskGroup* parent) {
 void Worker::create_kubelet() {
   const Env env = component_env(env_, "kubelet");
   const ComponentScope scope(env);
+  network::PodNetwork* network = pod_network();
+  if (component_pods_ && network != nullptr) {
+    component_pods_->set_network(*std::exchange(network, component_pods_.get()));
+    kubelet_options_.builtin_pods = component_pods_->manifests();
+  }
   kubelet_ = std::make_unique<kubelet::Kubelet>(env, client_, informers_, *runtime_, node_images(),
-                                                pod_network(), kubelet_options_);
+                                                network, kubelet_options_);
 }
 
 Task<void> Worker::kill_pods() {
@@ -352,7 +360,8 @@ void Worker::make_feature_controllers() {
   for (const auto& feature : options_.features)
     feature->add_node_controllers(options_, descriptors);
   for (const controllers::ControllerDescriptor& descriptor : descriptors) {
-    const controllers::Context context{component_env(env_, descriptor.name), &client_, &informers_};
+    const controllers::Context context{component_env(env_, descriptor.name), &client_, &informers_,
+                                       nullptr, component_pods_.get()};
     feature_controllers_.push_back({descriptor, context, nullptr});
     feature_controllers_.back().create();
   }
@@ -376,6 +385,11 @@ Task<Result<void>> Worker::open_images() {
   std::error_code ec;
   const std::string program = std::filesystem::read_symlink("/proc/self/exe", ec);
   images_->register_builtin(kDemoImage, demo_executable(program), std::move(demo));
+  if (component_pods_) {
+    runtime::ImageConfig pause;
+    pause.entrypoint = {"/skiff", kPauseCommand};
+    images_->register_builtin(runtime::kPauseImage, demo_executable(program), std::move(pause));
+  }
   SKIFF_CO_CHECK(co_await images_->open());
   images_open_ = true;
   co_return Result<void>();

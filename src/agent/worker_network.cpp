@@ -8,6 +8,7 @@
 #include "skiff/base/text.hpp"
 #include "skiff/client/typed_informer.hpp"
 #include "skiff/process/data_dir.hpp"
+#include "skiff/wellknown/component_labels.hpp"
 #include "skiff/wellknown/network_policy_support.hpp"
 #include "skiff/wellknown/reserved_ports.hpp"
 
@@ -81,6 +82,15 @@ network::CniOptions cni_options_of(const process::ServerOptions& options,
   return o;
 }
 
+controllers::ComponentPods::Spec dns_pod() {
+  controllers::ComponentPods::Spec spec{"skiff-dns", wellknown::dns_labels()};
+  for (const auto& [name, protocol] : {std::pair("dns", "UDP"), std::pair("dns-tcp", "TCP")}) {
+    spec.ports.push_back(
+        api::Value::object({{"name", name}, {"protocol", protocol}, {"containerPort", 53}}));
+  }
+  return spec;
+}
+
 std::string plugin_socket_of(const process::ServerOptions& options) {
   return process::runtime_state_dir(options.data_dir) + "/cni.sock";
 }
@@ -149,6 +159,7 @@ Result<void> Worker::make_dns() {
   o.domain = options_.cluster_domain;
   o.cluster_cidr = ranges_.cluster;
   o.service_cidr = ranges_.service;
+  if (component_pods_ && nftables_) o.pod = &component_pods_->add(dns_pod());
   auto server = std::make_unique<dns::Server>(env, informers_, std::move(o));
   if (const Result<void> open = server->listen(); !open) {
     ComponentInstance::current().abandon();
@@ -273,7 +284,6 @@ void Worker::add_network_annotations(kubelet::Options& kubelet) const {
   annotations["skiff.io/service-proxy"] = uses_userspace_proxy() ? "userspace" : "nftables";
   annotations[wellknown::kNetworkPolicyByPlugin] =
       leaves_policies_to_plugin(options_) ? "true" : "";
-  annotations[wellknown::kCniPodNetwork] = !network_ && pod_network() != nullptr ? "true" : "";
   const auto reserve = [&annotations](const char* owner, bool enabled, const std::string& ports) {
     annotations[wellknown::reserved_ports_annotation(owner)] = enabled ? ports : "";
   };

@@ -15,6 +15,7 @@
 
 #include "demo.hpp"
 #include "skiff/agent/agent.hpp"
+#include "skiff/agent/component_pods.hpp"
 #include "skiff/agent/probes.hpp"
 #include "skiff/base/terminal.hpp"
 #include "skiff/cli/config_files.hpp"
@@ -92,6 +93,8 @@ std::vector<Command> all_commands() {
        {"completion", completion_main, management, "print a shell completion script"},
        {"version", version_main, troubleshooting, "print the version and the linked libraries"},
        {"demo", demo_main, development, "run the test web server of the skiff/demo image"},
+       {agent::kPauseCommand, agent::pause_container_main, hidden, "",
+        Command::Invocation::helper_process},
        {agent::kProbeCommand, agent::network_probe_main, hidden, "",
         Command::Invocation::helper_process}});
   std::ranges::stable_sort(commands, {}, &Command::section);

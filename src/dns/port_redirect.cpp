@@ -19,24 +19,35 @@ struct PortRewrite {
   std::uint16_t from, to;
 };
 
+netlink::Bytes port_bytes(std::uint16_t port) {
+  return {static_cast<std::uint8_t>(port >> 8U), static_cast<std::uint8_t>(port)};
+}
+
+netlink::Bytes address_bytes(const netlink::IpAddress& address) {
+  netlink::Bytes bytes;
+  nft::append_part(bytes, address);
+  return bytes;
+}
+
+nft::Rule match_rewritten(const PortRewrite& rewrite, const netlink::IpAddress& address,
+                          std::uint8_t protocol) {
+  const nft::Reg r{0};
+  nft::Rule rule;
+  rule.payload(nft::Base::network, rewrite.address_offset, nft::ip_header(address.v6).size, r)
+      .compare(nft::Compare::eq, r, address_bytes(address))
+      .meta(nft::Meta::l4proto, r)
+      .compare(nft::Compare::eq, r, netlink::Bytes(1, protocol))
+      .payload(nft::Base::transport, rewrite.port_offset, 2, r)
+      .compare(nft::Compare::eq, r, port_bytes(rewrite.from));
+  return rule;
+}
+
 nft::Rule rewrite_rule(const PortRewrite& rewrite, const netlink::IpAddress& address,
                        std::uint8_t protocol) {
   const nft::Reg r{0};
   const std::uint32_t checksum_offset = protocol == IPPROTO_TCP ? 16 : 6;
-  const auto port_bytes = [](std::uint16_t port) {
-    return netlink::Bytes{static_cast<std::uint8_t>(port >> 8U), static_cast<std::uint8_t>(port)};
-  };
-  netlink::Bytes host;
-  nft::append_part(host, address);
-  nft::Rule rule;
-  rule.payload(nft::Base::network, rewrite.address_offset, nft::ip_header(address.v6).size, r)
-      .compare(nft::Compare::eq, r, host)
-      .meta(nft::Meta::l4proto, r)
-      .compare(nft::Compare::eq, r, netlink::Bytes(1, protocol))
-      .payload(nft::Base::transport, rewrite.port_offset, 2, r)
-      .compare(nft::Compare::eq, r, port_bytes(rewrite.from))
-      .load(r, port_bytes(rewrite.to))
-      .set_transport(rewrite.port_offset, 2, r, checksum_offset);
+  nft::Rule rule = match_rewritten(rewrite, address, protocol);
+  rule.load(r, port_bytes(rewrite.to)).set_transport(rewrite.port_offset, 2, r, checksum_offset);
   return rule;
 }
 
@@ -69,11 +80,28 @@ nft::Batch PortRedirect::install_batch() const {
     batch.add_rule(rewrite.chain, rewrite_rule(rewrite, address_, IPPROTO_UDP));
     batch.add_rule(rewrite.chain, rewrite_rule(rewrite, address_, IPPROTO_TCP));
   }
+  if (!pod_) return batch;
+  // Before a service proxy, for which the Service's endpoint is its own address.
+  batch.add_chain("pod", nft::BaseChain{"nat", nft::Hook::prerouting, nft::kPriorityDstnat - 10});
+  for (const std::uint8_t protocol : {IPPROTO_UDP, IPPROTO_TCP}) {
+    const nft::Reg r{0};
+    nft::Rule rule = match_rewritten(queries, address_, protocol);
+    batch.add_rule("pod", rule.load(r, address_bytes(*pod_)).dnat(ip.family, r, std::nullopt));
+  }
   return batch;
 }
 
 Result<void> PortRedirect::install() const { return commit_redirect(install_batch()); }
 Result<void> PortRedirect::remove() const { return commit_redirect(delete_batch()); }
+
+Result<void> PortRedirect::delete_stale_flows() const {
+  SKIFF_TRY(auto conntrack, netlink::Conntrack::open());
+  return conntrack.for_each(address_.v6, IPPROTO_UDP, [&](const netlink::Flow& flow) {
+    const bool is_query =
+        flow.original.destination == address_ && flow.original.destination_port == port_;
+    if (is_query && flow.reply.source != pod_.value_or(address_)) (void)conntrack.remove(flow);
+  });
+}
 
 Task<void> PortRedirect::repair_on_change(Env env) const {
   nft::ExpectedTables expected;

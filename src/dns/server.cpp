@@ -208,12 +208,14 @@ struct Server::State {
   Resolver resolver;
   client::TypedInformer<api::corev1::Node> nodes;
   UpstreamNodes upstream_nodes;
-  struct Port {
+  // Forwarded queries keep their port open, because a pod's can end before them.
+  struct Port : std::enable_shared_from_this<Port> {
+    explicit Port(const Executor& executor) : datagrams(executor), listener(executor) {}
     Descriptor datagrams, listener;
     std::optional<PortRedirect> redirect;  // unless nftables is unavailable
     bool on_node_address = false;          // reachable from outside the cluster
   };
-  std::vector<std::unique_ptr<Port>> ports;  // one per address
+  std::vector<std::shared_ptr<Port>> ports;  // one per address
   TaskGroup* tasks = nullptr;
   // By client address. A server may close idle connections (RFC 7766 section 6.2.3).
   Shares forwarded_queries{kMaxForwardedQueries, Shares::WhenLargest::refuse};
@@ -241,13 +243,18 @@ struct Server::State {
     return addresses;
   }
 
-  Result<void> open(const netlink::IpAddress& address, std::uint16_t number) {
-    auto port =
-        std::make_unique<Port>(Port{Descriptor(env.executor), Descriptor(env.executor), {}});
+  Result<std::shared_ptr<Port>> make_port(const netlink::IpAddress& address,
+                                          std::uint16_t number) const {
+    auto port = std::make_shared<Port>(env.executor);
     SKIFF_TRY(const int datagrams, open_port(address, number, SOCK_DGRAM));
     port->datagrams.assign(datagrams);
     SKIFF_TRY(const int listener, open_port(address, number, SOCK_STREAM));
     port->listener.assign(listener);
+    return port;
+  }
+
+  Result<void> open(const netlink::IpAddress& address, std::uint16_t number) {
+    SKIFF_TRY(auto port, make_port(address, number));
     ports.push_back(std::move(port));
     return {};
   }
@@ -261,12 +268,15 @@ struct Server::State {
     tasks->spawn("DNS over TCP", accept(&port));
   }
   Task<void> listen_for_upstream_nodes();
+  Task<void> follow_pod(PortRedirect* redirect);
+  Task<void> serve_in_pod(PortRedirect* redirect, const sys::PodNamespace::State* pod);
   Task<void> serve_datagrams(Port* port);
   Task<void> accept(Port* port);
   Task<void> serve_stream(asio::ip::tcp::socket socket, Shares::Lease lease);
   Task<void> answer_queries(asio::ip::tcp::socket* socket, Shares::Lease* lease);
-  Task<void> forward_query(Message query, SocketAddress to, int fd, Shares::Lease lease);
-  void handle_datagram(std::string_view packet, const SocketAddress& from, int fd,
+  Task<void> forward_query(Message query, SocketAddress to, std::shared_ptr<Port> port,
+                           Shares::Lease lease);
+  void handle_datagram(std::string_view packet, const SocketAddress& from, Port& port,
                        ReplyBatch& replies);
 };
 
@@ -316,7 +326,45 @@ Task<void> Server::State::listen_for_upstream_nodes() {
   }
 }
 
-void Server::State::handle_datagram(std::string_view packet, const SocketAddress& from, int fd,
+Task<void> Server::State::follow_pod(PortRedirect* redirect) {
+  for (;;) {
+    const sys::PodNamespace::State pod = options.pod->current();
+    co_await race(serve_in_pod(redirect, &pod), options.pod->wait_for_change(&pod));
+  }
+}
+
+// Returns only to be tried again. Without the pod, queries are answered on the host.
+Task<void> Server::State::serve_in_pod(PortRedirect* redirect,
+                                       const sys::PodNamespace::State* pod) {
+  constexpr Duration kPodRetryDelay = 5s;
+  const auto address =
+      std::ranges::find(pod->addresses, redirect->address().v6, &netlink::IpAddress::v6);
+  std::shared_ptr<Port> port;
+  Result<void> opened;
+  if (address != pod->addresses.end()) {
+    opened = netlink::in_netns(pod->path, [&]() -> Result<void> {
+      SKIFF_TRY(port, make_port(*address, options.port));
+      return {};
+    });
+  }
+  redirect->set_pod(port ? std::optional(*address) : std::nullopt);
+  auto install = [redirect]() -> Result<void> {
+    SKIFF_CHECK(redirect->install());
+    return redirect->delete_stale_flows();
+  };
+  const Result<void> installed = co_await env.blocking->run(std::move(install));
+  if (!opened || !installed) {
+    log::warn("dns", "failed to serve in the DNS pod, so NetworkPolicies cannot select it",
+              {{"error", opened ? installed.error() : opened.error()}});
+  }
+  Task<void> keeping = redirect->repair_on_change(env);
+  if (!opened || !installed)
+    keeping = race(std::move(keeping), env.clock->sleep_for(kPodRetryDelay));
+  if (port) keeping = race(std::move(keeping), race(serve_datagrams(&*port), accept(&*port)));
+  co_await std::move(keeping);
+}
+
+void Server::State::handle_datagram(std::string_view packet, const SocketAddress& from, Port& port,
                                     ReplyBatch& replies) {
   auto query = parse_message(packet);
   if (!query) {
@@ -329,21 +377,23 @@ void Server::State::handle_datagram(std::string_view packet, const SocketAddress
   Shares::Lease lease;
   if (!reply) lease = forwarded_queries.acquire(from.host());
   if (lease) {
-    tasks->spawn("DNS query", forward_query(std::move(*query), from, fd, std::move(lease)));
+    tasks->spawn("DNS query",
+                 forward_query(std::move(*query), from, port.shared_from_this(), std::move(lease)));
     return;
   }
   if (!reply) reply = server_failure(*query);
   replies.add(from, encode(*reply, datagram_limit(*query)));
 }
 
-Task<void> Server::State::forward_query(Message query, SocketAddress to, int fd,
+Task<void> Server::State::forward_query(Message query, SocketAddress to, std::shared_ptr<Port> port,
                                         Shares::Lease lease) {
   try {
     Task<Message> resolving = resolver.answer(query);
     std::optional<Message> reply = co_await race_for(std::move(resolving), lease.revoked());
     if (!reply) reply = server_failure(query);
     const std::string packet = encode(*reply, datagram_limit(query));
-    (void)::sendto(fd, packet.data(), packet.size(), MSG_DONTWAIT, &to.any, to.size());
+    (void)::sendto(port->datagrams.native_handle(), packet.data(), packet.size(), MSG_DONTWAIT,
+                   &to.any, to.size());
   } catch (...) {
     contain_exception(env, "dns", "query");
   }
@@ -360,7 +410,7 @@ Task<void> Server::State::serve_datagrams(Port* port) {
     for (std::size_t i = 0; i < n; ++i) {
       if (!admits(*port, queries->peers[i])) continue;
       try {
-        handle_datagram(queries->packet(i), queries->peers[i], fd, *replies);
+        handle_datagram(queries->packet(i), queries->peers[i], *port, *replies);
       } catch (...) {
         contain_exception(env, "dns", "query");
       }
@@ -476,8 +526,11 @@ void Server::start(TaskGroup& group) {
   group.spawn("DNS address watcher", state_->watch_addresses());
   for (const auto& port : state_->ports) {
     state_->serve(*port);
-    if (port->redirect)
+    if (port->redirect && state_->options.pod != nullptr) {
+      group.spawn("DNS in a pod", state_->follow_pod(&*port->redirect));
+    } else if (port->redirect) {
       group.spawn("DNS ruleset watcher", port->redirect->repair_on_change(state_->env));
+    }
   }
   group.spawn("DNS for other nodes", state_->listen_for_upstream_nodes());
 }

@@ -171,7 +171,7 @@ struct PolicyController::State {
       const NamespacedName key{"kube-system", "the proxy of " + name + " " + std::to_string(i)};
       for (PolicyTable& table : tables) table.set_pod(key, std::nullopt, false);
       if (i < current.size())
-        set_address(key, current[i], PolicyPod{current[i], proxy_labels(), {}});
+        set_address(key, current[i], PolicyPod{current[i], wellknown::ingress_labels(), {}});
     }
     mark_dirty();
   }

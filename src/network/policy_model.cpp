@@ -143,16 +143,10 @@ std::optional<PolicyPod> policy_pod(corev1::Pod pod, bool v6, const std::vector<
   return p;
 }
 
-api::Value dns_labels() { return api::Value::object({{"k8s-app", "kube-dns"}}); }
-
 PolicyPod dns_server(const IpAddress& address) {
-  PolicyPod pod{address, dns_labels(), {}};
+  PolicyPod pod{address, wellknown::dns_labels(), {}};
   pod.ports = {{"dns", IPPROTO_UDP, 53}, {"dns-tcp", IPPROTO_TCP, 53}};
   return pod;
-}
-
-api::Value proxy_labels() {
-  return api::Value::object({{"app.kubernetes.io/name", "traefik"}, {"app", "skiff-ingress"}});
 }
 
 }  // namespace skiff::network

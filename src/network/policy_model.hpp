@@ -8,6 +8,7 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/networking.hpp"
 #include "skiff/linux/netlink.hpp"
+#include "skiff/wellknown/component_labels.hpp"
 
 namespace skiff::network {
 
@@ -56,11 +57,6 @@ struct Policy {
 Policy parse_policy(api::networkingv1::NetworkPolicy document);
 // The same without its rules: it isolates its pods and allows nothing.
 Policy parse_isolation(api::networkingv1::NetworkPolicy document);
-
-// The labels of the pods in kube-system that cluster DNS and the Ingress proxy are treated as. The
-// latter has those of k3s too.
-api::Value dns_labels();
-api::Value proxy_labels();
 
 // A port that a pod's containers name.
 struct NamedPort {

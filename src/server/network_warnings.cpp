@@ -1,7 +1,6 @@
 #include "network_warnings.hpp"
 
 #include "skiff/base/log.hpp"
-#include "skiff/network/explain.hpp"
 
 namespace skiff::server {
 namespace {
@@ -9,21 +8,14 @@ namespace {
 class NetworkWarnings final : public registry::AdmissionPlugin {
  public:
   explicit NetworkWarnings(const process::ServerOptions& options)
-      : components_{!options.api_only && !options.disabled("dns"), !options.disabled("ingress")},
-        uses_cni_(options.pod_network == "cni") {}
+      : serves_dns_(!options.api_only && !options.disabled("dns")) {}
 
   bool handles(const api::Resource& kind) const override {
-    return (components_.dns && kind.is("", "configmaps")) ||
-           (uses_cni_ && kind.is("networking.k8s.io", "networkpolicies"));
+    return serves_dns_ && kind.is("", "configmaps");
   }
 
   Result<Verdict> validate(const registry::AdmissionRequest& request) override {
-    if (!request.object) return Verdict::admitted;
-    if (request.resource->is("", "configmaps")) {
-      check_config_map(request);
-    } else {
-      check_policy(request);
-    }
+    if (request.object) check_config_map(request);
     return Verdict::admitted;
   }
 
@@ -41,19 +33,7 @@ class NetworkWarnings final : public registry::AdmissionPlugin {
     request.context->warn(warning);
   }
 
-  void check_policy(const registry::AdmissionRequest& request) const {
-    const api::Value labels = api::Value::object({{"kubernetes.io/metadata.name", "kube-system"}});
-    const network::NamespaceLabels of_kube_system = [&labels](const std::string&) {
-      return api::MapView<std::string>(labels);
-    };
-    const api::networkingv1::NetworkPolicy policy(*request.object);
-    for (std::string& warning : network::warnings_for_cni(policy, components_, of_kube_system)) {
-      request.context->warn(std::move(warning));
-    }
-  }
-
-  network::HostComponents components_;
-  bool uses_cni_;
+  bool serves_dns_;
 };
 
 }  // namespace

@@ -1,4 +1,4 @@
-// API warnings for objects that assume that cluster DNS or the Ingress controller runs in pods.
+// API warnings for objects that assume that cluster DNS is CoreDNS.
 #pragma once
 
 #include <memory>

@@ -4,6 +4,7 @@
 #include <memory>
 #include <string>
 
+#include "skiff/agent/component_pods.hpp"
 #include "skiff/agent/pod_cidr.hpp"
 #include "skiff/agent/problems.hpp"
 #include "skiff/agent/test_pods.hpp"
@@ -95,7 +96,8 @@ class Worker {
   NodeProblems problems_;
   bool nftables_ = true;  // the host supports nftables
   bool images_open_ = false;
-  network::AddressMap server_aliases_;  // see Proxy::set_apiserver_aliases()
+  network::AddressMap server_aliases_;                 // see Proxy::set_apiserver_aliases()
+  std::unique_ptr<NodeComponentPods> component_pods_;  // with --pod-network cni
   std::unique_ptr<proxy::Proxy> proxy_;
   std::unique_ptr<dns::Server> dns_;
   std::vector<FeatureController> feature_controllers_;

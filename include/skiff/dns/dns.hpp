@@ -26,6 +26,7 @@
 
 #include "skiff/base/env.hpp"
 #include "skiff/client/informer.hpp"
+#include "skiff/linux/pod_namespace.hpp"
 #include "skiff/linux/ranges.hpp"
 
 namespace skiff::dns {
@@ -43,6 +44,9 @@ struct Options {
   netlink::Ranges cluster_cidr;
   netlink::Ranges service_cidr;
   std::string resolv_conf;  // file that lists upstream nameservers; "": the host's
+  // If set, the server also listens in this pod, and the queries of pods are sent there while it
+  // has a network. Needs nftables. It outlives the server.
+  sys::PodNamespace* pod = nullptr;
 };
 
 class Server {

@@ -4,7 +4,6 @@
 #include <functional>
 #include <span>
 #include <string>
-#include <vector>
 
 #include "skiff/api/views/networking.hpp"
 
@@ -23,23 +22,8 @@ std::string denial_reason(const Connection& connection,
                           std::span<const api::Ptr<api::networkingv1::NetworkPolicy>> policies,
                           const NamespaceLabels& labels_of);
 
-// The following are for nodes with --pod-network cni. Cluster DNS and the Ingress proxy are
-// processes of the host, and only skiff's own enforcement treats them as pods of kube-system.
-
-struct HostComponents {
-  bool dns = false, ingress_proxy = false;
-};
-
-// Returns a warning for each of `components` that `policy` selects as a pod, unless it also has a
-// rule by address for that direction.
-std::vector<std::string> warnings_for_cni(api::networkingv1::NetworkPolicy policy,
-                                          HostComponents components,
-                                          const NamespaceLabels& labels_of);
-
 // Whether NetworkPolicies keep `pod` from cluster DNS at `address`: a message as above, or "".
-// `is_pod`: pod selectors match the DNS server.
 std::string dns_denial_reason(const api::Ptr<api::corev1::Pod>& pod, const std::string& address,
-                              bool is_pod,
                               std::span<const api::Ptr<api::networkingv1::NetworkPolicy>> policies,
                               const NamespaceLabels& labels_of);
 

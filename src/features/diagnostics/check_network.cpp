@@ -19,7 +19,6 @@
 #include "skiff/ingress/support.hpp"
 #include "skiff/network/explain.hpp"
 #include "skiff/network/routes.hpp"
-#include "skiff/wellknown/network_policy_support.hpp"
 #include "skiff/wellknown/simulated_node.hpp"
 
 namespace skiff::diagnostics {
@@ -185,10 +184,6 @@ network::NamespaceLabels namespace_labels(const Cluster& cluster) {
   };
 }
 
-bool uses_cni_plugin(corev1::Node node) {
-  return node.annotations().contains(wellknown::kCniPodNetwork);
-}
-
 // The Service of the built-in DNS server has no selector.
 Ptr<corev1::Service> builtin_dns(const Cluster& cluster) {
   const auto service = find_object(cluster.services, "kube-system", "kube-dns");
@@ -199,25 +194,9 @@ void report_name_resolution(const Cluster& cluster, const Ptr<corev1::Pod>& pod,
                             CheckResults& results) {
   const auto dns = builtin_dns(cluster);
   if (!dns || !pod || pod->spec().host_network()) return;
-  const bool is_pod = !uses_cni_plugin(*find_object(cluster.nodes, "", pod->spec().node_name()));
   const std::string reason = network::dns_denial_reason(
-      pod, dns->spec().cluster_ip(), is_pod, cluster.policies, namespace_labels(cluster));
+      pod, dns->spec().cluster_ip(), cluster.policies, namespace_labels(cluster));
   if (!reason.empty()) results.report(false, "names do not resolve: " + reason);
-}
-
-void report_policies_under_cni(const Cluster& cluster, CheckResults& results) {
-  if (std::ranges::none_of(cluster.nodes, [](const auto& n) { return uses_cni_plugin(*n); }))
-    return;
-  const network::HostComponents components{
-      .dns = static_cast<bool>(builtin_dns(cluster)),
-      .ingress_proxy = !cluster.ingresses.empty() &&
-                       find_object(cluster.ingress_classes, "", skiff::ingress::kIngressClass)};
-  for (const auto& policy : cluster.policies) {
-    for (const std::string& warning :
-         network::warnings_for_cni(*policy, components, namespace_labels(cluster))) {
-      results.report(false, "NetworkPolicy " + policy->key().to_string() + ": " + warning);
-    }
-  }
 }
 
 void report_cluster(const Cluster& cluster, CheckResults& results) {
@@ -237,7 +216,6 @@ void report_cluster(const Cluster& cluster, CheckResults& results) {
     }
   }
   report_encryption(cluster, results);
-  report_policies_under_cni(cluster, results);
   for (const auto& service : cluster.services) {
     const std::string reason = failure_of(cluster, *service);
     const std::string subject = "Service " + service->key().to_string();

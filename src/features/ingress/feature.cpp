@@ -16,9 +16,11 @@
 #include "server/warnings.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/cli/flags.hpp"
+#include "skiff/controllers/component_pods.hpp"
 #include "skiff/feature/builtin_objects.hpp"
 #include "skiff/ingress/classes.hpp"
 #include "skiff/process/options.hpp"
+#include "skiff/wellknown/component_labels.hpp"
 
 namespace skiff::ingress {
 namespace {
@@ -153,10 +155,13 @@ class IngressFeature final : public Feature {
     if (log_file_ != "none") {
       options.log_file = log_file_.empty() ? node.data_dir + "/logs/ingress.log" : log_file_;
     }
-    out.push_back({"ingress", "", [options](controllers::Context c) {
-                     return controllers::make_controller<ProxyManager>(c.env, *c.client,
-                                                                       *c.informers, options);
-                   }});
+    const auto make = [options](controllers::Context c) {
+      Options own = options;
+      if (c.component_pods != nullptr)
+        own.pod = &c.component_pods->add({"skiff-ingress", wellknown::ingress_labels()});
+      return controllers::make_controller<ProxyManager>(c.env, *c.client, *c.informers, own);
+    };
+    out.push_back({"ingress", "", make});
   }
 
  private:

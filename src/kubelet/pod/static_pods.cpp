@@ -138,6 +138,15 @@ Task<void> StaticPods::read_manifests() {
     return read_directory(directory, node);
   };
   manifests_ = co_await env_.blocking->run(std::move(read_files));
+  for (const std::string& text : options_.builtin_pods) {
+    Result<api::Document<corev1::Pod>> pod = static_pod(text, options_.node_name);
+    if (pod) {
+      const api::NamespacedName key = (*pod)->key();
+      manifests_.insert_or_assign(key, std::move(*pod));
+    } else {
+      log::error("kubelet", "failed to define a built-in pod", {{"error", pod.error()}});
+    }
+  }
 }
 
 Task<void> StaticPods::load() {

@@ -1,8 +1,11 @@
 #!/usr/bin/env python3
 """Pod networking with the CNI reference plugins (Debian's containernetworking-plugins). A test
 plugin at the end of the chain records its input and fails on request."""
+import contextlib
 import json
+import os
 import pathlib
+import signal
 import subprocess
 
 import debian
@@ -64,7 +67,7 @@ def leases():
 
 
 def addresses():
-    return {pod["status"].get("podIP") for pod in cluster.json("get", "pods")["items"]}
+    return {pod["status"].get("podIP") for pod in cluster.json("get", "pods", "--all-namespaces")["items"]}
 
 
 def calls(command):
@@ -99,7 +102,7 @@ def pods_find_services_by_name():
     run("client", "--annotations=kubernetes.io/egress-bandwidth=10M")
     ready("web")
     ready("client")
-    check(addresses() == leases() and len(leases()) == 2, f"{addresses()} {leases()}")
+    wait_for("these and two component pods", lambda: addresses() == leases() and len(leases()) == 4)
     wait_for(
         "an answer",
         lambda: "web"
@@ -110,25 +113,64 @@ def pods_find_services_by_name():
     check(not pathlib.Path("/sys/class/net/skiff0").exists(), "skiff has made its own bridge")
 
 
-def policies_that_select_dns_or_the_ingress_are_reported():
-    def apply(**spec):
-        policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "usual"}}
-        policy["spec"] = {"podSelector": {}, **spec}
-        return cluster.kubectl("apply", "-f", "-", stdin=json.dumps(policy)).stderr
+def component(label):
+    (pod,) = cluster.json("get", "pods", "-n", "kube-system", "-l", label)["items"]
+    return pod
 
-    def check_network(*words):
-        return cluster.skiff_command(
-            "check", "network", *words, "--kubeconfig", str(cluster.kubeconfig), ok=False
-        ).stdout
+
+def only_pod_addresses_pass():
+    """The rules are those that a plugin would derive from the usual NetworkPolicies for DNS and the Ingress."""
+    dns, proxy = (component(label)["status"]["podIP"] for label in ("k8s-app=kube-dns", "app=skiff-ingress"))
+    client, web = (cluster.json("get", "pod", name)["status"]["podIP"] for name in ("client", "web"))
+    rules = f"""
+    table ip plugin
+    delete table ip plugin
+    table ip plugin {{
+      chain policies {{
+        ct state established accept
+        ip saddr {client} ip daddr != {{ {dns}, {web} }} drop
+        ip daddr {web} ip saddr != {{ {proxy}, {client} }} drop
+      }}
+      chain in {{ type filter hook input priority 0; jump policies; }}
+      chain through {{ type filter hook forward priority 0; jump policies; }}
+      chain out {{ type filter hook output priority 0; jump policies; }}
+    }}"""
+    subprocess.run(["nft", "-f", "-"], input=rules, text=True, check=True)
+
+    def ingress_answers():
+        with contextlib.suppress(OSError):
+            return harness.http_get("10.77.0.1", 80, timeout=2)[0] == 200
+
+    get = ["exec", "client", "--", "/skiff", "demo", "get", "http://web:8080/"]
+    wait_for("a name to resolve", lambda: "web" in cluster.kubectl(*get, ok=False).stdout, 60)
+    wait_for("the Ingress", ingress_answers, 60)
+    subprocess.run(["nft", "delete", "table", "ip", "plugin"], check=True)
+
+
+def dns_and_the_ingress_use_the_addresses_of_their_pods():
+    cluster.kubectl("create", "ingress", "web", "--rule=/*=web:8080")
+    cluster.kubectl("wait", "--for=condition=Ready", "-n", "kube-system", "pods", "--all")
+    only_pod_addresses_pass()
+    cluster.kill()
+    cluster.start()
+    only_pod_addresses_pass()
+    before = addresses()
+    for shim in cluster.shims():
+        os.kill(shim, signal.SIGKILL)
+    wait_for("new sandboxes", lambda: addresses() == leases() and not addresses() & before, 90)
+    only_pod_addresses_pass()
+    cluster.kubectl("delete", "ingress", "web")
+
+
+def check_network_explains_policies_for_dns():
+    def resolves(*egress):
+        policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "usual"}}
+        cluster.apply({**policy, "spec": {"podSelector": {}, "policyTypes": ["Egress"], "egress": egress}})
+        words = ["check", "network", "client", "web:8080", "--kubeconfig", str(cluster.kubeconfig)]
+        return "names do not resolve" not in cluster.skiff_command(*words, ok=False).stdout
 
     system = [{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}}}]
-    dns = [{"port": 53, "protocol": "UDP"}]
-    warnings = apply(egress=[{"to": system, "ports": dns}], ingress=[{"from": system}])
-    check("cluster DNS is not a pod" in warnings and "Ingress proxy is not a pod" in warnings, warnings)
-    check("NetworkPolicy default/usual" in check_network(), check_network())
-    check("names do not resolve" in check_network("client", "web:8080"), check_network("client", "web:8080"))
-    check("not a pod" not in apply(egress=[{"ports": dns}]), "a warning for a rule that works")
-    check("names do not resolve" not in check_network("client", "web:8080"), check_network("client", "web:8080"))
+    check(resolves({"to": system}) and not resolves(), "a wrong explanation")
     cluster.kubectl("delete", "networkpolicy", "usual")
 
 
@@ -160,7 +202,7 @@ def a_restart_calls_no_plugin():
     cluster.start()
     run("later")
     ready("later")
-    check(before < addresses() and (len(calls("ADD")), len(calls("DEL"))) == (3, 0), harness.text_of(home / "calls"))
+    check(before < addresses() and (len(calls("ADD")), len(calls("DEL"))) == (5, 0), harness.text_of(home / "calls"))
 
 
 def a_failure_is_reported_and_leaks_no_address():
@@ -202,7 +244,9 @@ def a_reboot_leaks_no_address():
 def teardown_uses_the_original_plugin_chain():
     (home / "net.d" / "10-theirs.conflist").unlink()
     cluster.kubectl("delete", "pods", "--all")
-    wait_for("no leases", lambda: not leases() and not any((cluster.data / "cni").iterdir()))
+    wait_for(
+        "only the component pods' leases", lambda: len(leases()) == len(list((cluster.data / "cni").iterdir())) == 2
+    )
 
 
 STEPS = [
@@ -212,7 +256,8 @@ STEPS = [
     a_restart_calls_no_plugin,
     a_failure_is_reported_and_leaks_no_address,
     status_tests_the_plugins_network_if_it_can,
-    policies_that_select_dns_or_the_ingress_are_reported,
+    dns_and_the_ingress_use_the_addresses_of_their_pods,
+    check_network_explains_policies_for_dns,
     a_reboot_leaks_no_address,
     teardown_uses_the_original_plugin_chain,
 ]

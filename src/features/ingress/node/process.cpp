@@ -7,9 +7,23 @@
 #include <boost/asio/redirect_error.hpp>
 #include <cerrno>
 
+#include "skiff/linux/netlink.hpp"
 #include "skiff/linux/system.hpp"
 
 namespace skiff::ingress {
+namespace {
+
+Result<pid_t> spawn_proxy(const std::string& netns_path, const int (&stdio)[3]) {
+  pid_t pid = 0;
+  const auto spawn = [&]() -> Result<void> {
+    SKIFF_TRY(pid, sys::spawn_self({"skiff", "ingress-proxy"}, stdio));
+    return {};
+  };
+  SKIFF_CHECK(netns_path.empty() ? spawn() : netlink::in_netns(netns_path, spawn));
+  return pid;
+}
+
+}  // namespace
 
 struct Process::Child {
   Child(const Executor& executor, pid_t p, int fd) : pid(p), pidfd(executor, fd) {}
@@ -18,13 +32,15 @@ struct Process::Child {
   ExitHandler on_exit;
 };
 
-Result<std::unique_ptr<Process>> Process::start(Env env, TaskGroup& group, ExitHandler on_exit) {
+Result<std::unique_ptr<Process>> Process::start(Env env, TaskGroup& group,
+                                                const std::string& netns_path,
+                                                ExitHandler on_exit) {
   int pair[2];
   if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0) {
     return errno_error(errno, "failed to start the proxy");
   }
   const int stdio[3] = {pair[1], STDERR_FILENO, STDERR_FILENO};
-  const auto pid = sys::spawn_self({"skiff", "ingress-proxy"}, stdio);
+  const auto pid = spawn_proxy(netns_path, stdio);
   ::close(pair[1]);
   const int pidfd = pid ? sys::real_system().pidfd_open(*pid) : -1;
   if (!pid || pidfd < 0) {

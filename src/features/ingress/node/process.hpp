@@ -15,7 +15,9 @@ class Process {
 
   // Starts the proxy. `on_exit` is called once with the cause, such as "exit code 1", unless this
   // object was destroyed before. The task that waits for the exit runs in `group` and outlives it.
-  static Result<std::unique_ptr<Process>> start(Env env, TaskGroup& group, ExitHandler on_exit);
+  // It connects to backends from the network namespace at `netns_path`, or the host's for "".
+  static Result<std::unique_ptr<Process>> start(Env env, TaskGroup& group,
+                                                const std::string& netns_path, ExitHandler on_exit);
   // Notifies the process to shut down.
   ~Process();
 

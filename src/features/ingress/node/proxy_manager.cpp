@@ -58,6 +58,7 @@ struct ProxyManager::State {
     if (publisher) co_await publisher->adopt_reservations();
     group->spawn("gateways", config.watch_gateways(group));
     group->spawn("external names", config.resolve_names());
+    if (options.pod != nullptr) group->spawn("ingress pod", follow_pod());
     for (bool first = true;; first = false) {
       co_await config.refresh(group);
       const Result<void> synced = co_await sync_proxy();
@@ -70,17 +71,27 @@ struct ProxyManager::State {
                     {{"error", synced.error()}});
         }
         logged_error = synced.error().message;
-        co_await race(wait_for_exit(), env.clock->sleep_for(kRetryDelay));
+        co_await race(wait_for_restart(), env.clock->sleep_for(kRetryDelay));
         continue;
       }
       logged_error.clear();
-      while (!proxy_exited && !reopen_log && !config.changed()) co_await wakeup.wait();
+      while (!needs_restart && !reopen_log && !config.changed()) co_await wakeup.wait();
       co_await env.clock->sleep_for(kDebounce);
     }
   }
 
-  Task<void> wait_for_exit() {
-    while (!proxy_exited) co_await wakeup.wait();
+  // The proxy has no privilege to change its namespace, so it is replaced. The ports stay open.
+  Task<void> follow_pod() {
+    for (;;) {
+      co_await options.pod->wait_for_change(&pod);
+      pod = options.pod->current();
+      needs_restart = true;
+      wakeup.notify_all();
+    }
+  }
+
+  Task<void> wait_for_restart() {
+    while (!needs_restart) co_await wakeup.wait();
   }
 
   // Sends the changes to the proxy, which runs only while there are ports to serve.
@@ -88,12 +99,12 @@ struct ProxyManager::State {
     if (config.ports().empty()) {
       process.reset();
       node_ports.clear();
-      proxy_exited = reopen_log = false;
+      needs_restart = reopen_log = false;
       for (const auto& [port, tls] : std::exchange(served, {})) listeners.close(port);
       config.forget_sent();
       co_return Result<void>{};
     }
-    if (proxy_exited || !process) start_proxy();
+    if (needs_restart || !process) start_proxy();
     if (reopen_log) SKIFF_CO_CHECK(co_await send_log());
     Task<Result<void>> sending =
         config.send_changes([this](api::Value frame) { return process->send(std::move(frame)); });
@@ -111,17 +122,17 @@ struct ProxyManager::State {
                                "); see the node's log");
     }
     log::error("ingress", "ingress proxy exited; restarting", {{"cause", cause}});
-    proxy_exited = true;
+    needs_restart = true;
     wakeup.notify_all();
   }
 
   void start_proxy() {
     process.reset();
     auto started =
-        Process::start(env, *group, [this](const std::string& cause) { on_exit(cause); });
+        Process::start(env, *group, pod.path, [this](const std::string& cause) { on_exit(cause); });
     if (!started) throw std::runtime_error(started.error().message);
     process = std::move(*started);
-    proxy_exited = false;
+    needs_restart = false;
     reopen_log = true;
     served.clear();
     config.forget_sent();
@@ -198,8 +209,9 @@ struct ProxyManager::State {
   Listeners listeners;
   TaskGroup* group = nullptr;
   std::unique_ptr<Process> process;
+  sys::PodNamespace::State pod;
   std::optional<TimePoint> last_exit;
-  bool proxy_exited = false;
+  bool needs_restart = false;
   bool reopen_log = false;
   std::map<std::uint16_t, bool> served;  // port -> over TLS
   std::vector<NodePort> node_ports;

@@ -18,6 +18,7 @@
 
 #include "skiff/base/env.hpp"
 #include "skiff/client/informer.hpp"
+#include "skiff/linux/pod_namespace.hpp"
 
 namespace skiff::ingress {
 
@@ -29,6 +30,8 @@ struct Options {
   std::string cluster_domain = "cluster.local";
   // The access log, one line per request; "" disables it. Rotated to FILE.1 at 64 MiB.
   std::string log_file;
+  // If set, the proxy connects to backends from this pod while it has a network.
+  sys::PodNamespace* pod = nullptr;
 };
 
 class ProxyManager {

@@ -1,0 +1,26 @@
+// Static pods in kube-system that lend their network to components of the node, so that a CNI
+// plugin's NetworkPolicies can select these. See docs/decisions/0078-component-pods.md.
+#pragma once
+
+#include <string>
+
+#include "skiff/api/value.hpp"
+#include "skiff/linux/pod_namespace.hpp"
+
+namespace skiff::controllers {
+
+class ComponentPods {
+ public:
+  struct Spec {
+    std::string name;  // the pod's name is NAME-NODE
+    api::Value labels;
+    api::Value ports = api::Value::array();  // ContainerPorts, for policies that name a port
+  };
+
+  virtual ~ComponentPods() = default;
+  // Call from a node controller's constructor. A name that was added before returns the same
+  // namespace, which outlives the controller.
+  virtual sys::PodNamespace& add(const Spec& spec) = 0;
+};
+
+}  // namespace skiff::controllers
