@@ -89,6 +89,9 @@ Result<void> configure(const process::ServerOptions& options, kubelet::Options& 
       log::warn("agent", "ignoring unsupported KubeletConfiguration fields", {{"fields", names}});
     }
   }
+  if (options.seccomp_default) o.seccomp_default = true;
+  o.pod_security = options.node_pod_security_level;
+  if (o.pod_security != api::pod_security::Level::privileged) o.node_log_dir.clear();
   if (!options.nameservers.empty()) o.cluster_dns = options.nameservers;
   if (o.log_dir.empty()) o.log_dir = pod_log_dir(options.data_dir);
   // The kubelet would create them without a record. It reports a failure for each pod.

@@ -1,8 +1,7 @@
 // The kubelet: wires up its components and runs the pod workers.
 #include "skiff/kubelet/kubelet.hpp"
 
-#include <sys/stat.h>
-
+#include "common/node_policy.hpp"
 #include "common/plugin_watcher.hpp"
 #include "common/pod.hpp"
 #include "devices/device_plugins.hpp"
@@ -114,6 +113,7 @@ class Kubelet::Impl {
       });
     }
     volumes_.set_csi(&csi_);
+    volumes_.set_security_level(options_.pod_security);
     volumes_.set_storage_dir(options_.storage_dir);
     csi_.on_use([this] { return node_.report(); });
     devices_.on_change([this] {
@@ -158,7 +158,7 @@ class Kubelet::Impl {
       waiting_for_network_ = true;
     }
     events_.start(group);
-    group.spawn("storage directory", restrict_storage());
+    group.spawn("storage directory", local_volumes_.restrict_storage());
     group.spawn("kubelet statuses", statuses_.run());
     group.spawn("kubelet", run(&group));
     co_return Result<void>();
@@ -200,20 +200,6 @@ class Kubelet::Impl {
   }
 
  private:
-  // Volumes are writable by everyone, for the pods' users. So their parent keeps local users out,
-  // also where it is a link to another disk.
-  Task<void> restrict_storage() {
-    auto restrict = [dir = options_.storage_dir]() -> Result<void> {
-      if (dir.empty() || ::chmod(dir.c_str(), 0700) == 0 || errno == ENOENT) return {};
-      return errno_error(errno, "failed to set the mode of " + dir);
-    };
-    IsolatedCalls calls(env_);
-    auto restricting = calls.run("chmod", IsolatedCalls::kNoLimit, std::move(restrict));
-    const Result<void> done = co_await std::move(restricting);
-    if (!done)
-      log::warn("kubelet", "local users may be able to read volumes", {{"error", done.error()}});
-  }
-
   Task<void> shut_down_pods(bool critical, Duration grace, bool terminate) {
     std::vector<std::shared_ptr<PodWorker>> ending;
     for (const auto& worker : workers()) {
@@ -368,7 +354,11 @@ class Kubelet::Impl {
     const std::vector<PodPtr> adopted = all_pods();
     co_await adopt(false);
     pods_.add_handler([this](const PodPtr& old, const PodPtr& now) {
-      on_pod(old, now && !is_mirror_pod(*now) ? now : nullptr);
+      if (now && !has_usable_names(*now)) {
+        log::error("kubelet", "ignoring a pod with invalid names",
+                   {{"pod", now->key().to_string()}});
+      }
+      on_pod(old, now && gets_worker(*now) ? now : nullptr);
     });
     // The handler gets no event for pods that were deleted during the adoption.
     for (const PodPtr& pod : adopted) {
@@ -526,11 +516,17 @@ class Kubelet::Impl {
     return it != workers_.end() ? it->second.get() : nullptr;
   }
 
+  bool has_usable_names(corev1::Pod pod) const {
+    return options_.pod_security == SecurityLevel::privileged || has_file_names(pod);
+  }
+  // `pod` comes from the API.
+  bool gets_worker(corev1::Pod pod) const { return !is_mirror_pod(pod) && has_usable_names(pod); }
+
   // The static pods and those from the API, without mirror pods.
   std::vector<PodPtr> all_pods() {
     std::vector<PodPtr> out = static_pods_.all();
     for (const PodPtr& pod : pods_.all()) {
-      if (!is_mirror_pod(*pod)) out.emplace_back(pod);
+      if (gets_worker(*pod)) out.emplace_back(pod);
     }
     return out;
   }

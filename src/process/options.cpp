@@ -207,6 +207,11 @@ void add_node_flags(cli::Flags& f, ServerOptions& o) {
   f.add("container-runtime-endpoint", &o.container_runtime_socket, "SOCKET",
         "run pods in the CRI runtime at this socket, such as "
         "unix:///run/containerd/containerd.sock (default: the built-in runtime)");
+  f.add("seccomp-default", &o.seccomp_default, "",
+        "give containers without a seccomp profile the profile RuntimeDefault");
+  f.add("node-pod-security", &o.node_pod_security, "LEVEL",
+        "Pod Security level that this node enforces whatever the API server admits: privileged "
+        "(default), baseline or restricted");
   f.add("deleted-volume-retention", &o.deleted_volume_retention, "DURATION",
         "how long this node keeps the data of deleted local-path volumes for skiff undo; 0 removes "
         "it at once (default: --history on a server, 24h on an agent)");
@@ -300,6 +305,15 @@ Result<void> check_runtime_endpoint(ServerOptions& o) {
       "runtime");
 }
 
+Result<api::pod_security::Level> parse_security_level(const std::string& name) {
+  using enum api::pod_security::Level;
+  if (name == "privileged") return privileged;
+  if (name == "baseline") return baseline;
+  if (name == "restricted") return restricted;
+  return bad_request("unknown --node-pod-security \"" + name +
+                     "\": use privileged, baseline or restricted");
+}
+
 Result<void> check_node(ServerOptions& o, std::span<const std::string_view> components) {
   o.deleted_volume_age = o.history_age > Duration::zero() ? o.history_age : 24h;
   if (!o.deleted_volume_retention.empty()) {
@@ -313,6 +327,7 @@ Result<void> check_node(ServerOptions& o, std::span<const std::string_view> comp
   }
   SKIFF_CHECK(check_node_metadata(o));
   SKIFF_CHECK(check_runtime_endpoint(o));
+  SKIFF_TRY(o.node_pod_security_level, parse_security_level(o.node_pod_security));
   for (const std::string& taint : o.node_taints) {
     const bool effect = taint.ends_with(":NoSchedule") || taint.ends_with(":PreferNoSchedule") ||
                         taint.ends_with(":NoExecute");

@@ -1,5 +1,6 @@
 #include "pod/worker.hpp"
 
+#include "common/node_policy.hpp"
 #include "common/operation_metrics.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/supervisor.hpp"
@@ -212,10 +213,16 @@ Task<Result<void>> PodWorker::admit() {
     if (current) node = *current;
     if (!pod_.lifecycle().active()) co_return Result<void>();
   }
-  if (sandbox_.exists()) {
+  std::optional<Rejection> rejection;
+  if (const Result<void> allowed = check_node_policy(ctx_.options.pod_security, *pod_); !allowed) {
+    rejection = Rejection{"PodSecurity", allowed.error().message};
+  } else if (sandbox_.exists()) {
     // A pod admitted by a previous kubelet stays admitted, even if allocatable has shrunk.
     ctx_.allocations.reserve_ports(pod_->uid(), *pod_);
-  } else if (const auto rejection = admit_new_pod(ctx_, *pod_, node)) {
+  } else {
+    rejection = admit_new_pod(ctx_, *pod_, node);
+  }
+  if (rejection) {
     pod_.event("Warning", rejection->reason, rejection->message);
     pod_.lifecycle().fail({rejection->reason, "Pod was rejected: " + rejection->message});
     co_return Result<void>();

@@ -1,5 +1,6 @@
 #include "spec/container_config.hpp"
 
+#include "common/node_policy.hpp"
 #include "skiff/runtime/image_user.hpp"
 #include "spec/admission.hpp"
 #include "spec/hostname.hpp"
@@ -98,6 +99,7 @@ std::string container_log_name(const std::string& container, int attempt) {
 
 Result<runtime::SandboxConfig> sandbox_config(corev1::Pod pod, const Options& options,
                                               std::uint32_t attempt) {
+  SKIFF_CHECK(check_node_policy(options.pod_security, pod));
   const auto spec = pod.spec();
   runtime::SandboxConfig c;
   c.name = pod.name();
@@ -138,6 +140,7 @@ Result<runtime::ContainerConfig> container_config(corev1::Pod pod, corev1::Conta
                                                   const runtime::Image& image,
                                                   const Environment& environment,
                                                   const Options& options) {
+  SKIFF_CHECK(check_node_policy(options.pod_security, pod, container.name()));
   runtime::ContainerConfig c;
   c.name = container.name();
   c.image = container.image();

@@ -1,5 +1,6 @@
 #include "volumes/local_volumes.hpp"
 
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -94,6 +95,18 @@ void LocalVolumes::start(TaskGroup& group) {
   informers_.start(group);
   group.spawn("released volumes", expire());
   group.spawn("volume directories", check_directories());
+}
+
+Task<void> LocalVolumes::restrict_storage() {
+  auto restrict = [dir = options_.storage_dir]() -> Result<void> {
+    if (dir.empty() || ::chmod(dir.c_str(), 0700) == 0 || errno == ENOENT) return {};
+    return errno_error(errno, "failed to set the mode of " + dir);
+  };
+  IsolatedCalls calls(env_);
+  auto restricting = calls.run("chmod", IsolatedCalls::kNoLimit, std::move(restrict));
+  const Result<void> done = co_await std::move(restricting);
+  if (!done)
+    log::warn("kubelet", "local users may be able to read volumes", {{"error", done.error()}});
 }
 
 // One call checks all volumes, so an idle node starts one thread per period, or none.
@@ -223,6 +236,7 @@ void LocalVolumes::watch(client::WorkQueue& queue) {
 Task<Result<client::Outcome>> LocalVolumes::reconcile(api::NamespacedName key) {
   const VolumePtr volume = volumes_.get(key);
   if (!volume->has_finalizer(kFinalizer)) co_return client::Outcome();
+  if (!is_file_name(volume->name())) co_return invalid("the volume's name is not a file name");
   if (awaits_release(*volume)) co_return co_await release(volume);
   co_return co_await check(volume);
 }

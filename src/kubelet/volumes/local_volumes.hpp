@@ -20,6 +20,10 @@ class LocalVolumes final : public client::Reconciler {
   // *this outlives the group.
   void start(TaskGroup& group);
 
+  // Volumes are writable by everyone, for the pods' users. So this makes their parent keep local
+  // users out, also where it is a link to another disk.
+  Task<void> restrict_storage();
+
   // Removes the oldest retained data that no PersistentVolume names. Returns false if there is
   // none, or if the node's PersistentVolumes are not known within a few seconds.
   Task<bool> purge_oldest();

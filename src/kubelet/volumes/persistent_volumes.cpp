@@ -215,6 +215,7 @@ Task<Result<void>> VolumeManager::set_up_claim(PodPtr pod, corev1::Volume pod_vo
   if (spec.claim_ref().uid() != claim->uid()) {
     co_return invalid("volume " + volume->name() + " is bound to another PVC");
   }
+  SKIFF_CO_CHECK(check_volume_policy(security_level_, *volume, storage_dir_));
   SKIFF_CO_CHECK(reserve_claim(*pod, *claim));
   const std::string name = pod_volume.name();
   if (spec.has_csi()) {

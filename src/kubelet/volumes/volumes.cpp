@@ -175,6 +175,7 @@ std::string VolumeManager::path_of(corev1::Pod pod, corev1::Volume volume) const
 }
 
 Task<Result<void>> VolumeManager::set_up(PodPtr pod, EnvironmentSources sources) {
+  SKIFF_CO_CHECK(check_node_policy(security_level_, *pod));
   Result<void> result;
   Budget budget(kMaxProjectedBytes);  // of the volumes that come from the API
   std::size_t ready = 0;
@@ -364,10 +365,15 @@ Task<Result<void>> VolumeManager::add_object(PodPtr pod, ObjectSource source, Co
     }
     return content->add(path, {std::move(text), file_mode});
   };
+  // A key becomes a file name, so the node does not rely on the API server to have validated it.
+  const auto add_key = [&](const std::string& key) -> Result<void> {
+    if (key.find('/') == std::string::npos && !key.starts_with("..")) return add(key, key, mode);
+    return invalid("the key \"" + key + "\" is not a valid file name");
+  };
   if (source.items.empty()) {
-    for (const api::Member& m : map.data().members()) SKIFF_CO_CHECK(add(m.name, m.name, mode));
+    for (const api::Member& m : map.data().members()) SKIFF_CO_CHECK(add_key(std::string(m.name)));
     for (const api::Member& m : map.binary_data().members()) {
-      SKIFF_CO_CHECK(add(m.name, m.name, mode));
+      SKIFF_CO_CHECK(add_key(std::string(m.name)));
     }
   }
   for (const corev1::KeyToPath item : source.items) {

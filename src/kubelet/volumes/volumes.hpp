@@ -18,6 +18,7 @@
 #include <vector>
 
 #include "common/api_types.hpp"
+#include "common/node_policy.hpp"
 #include "common/node_usage.hpp"
 #include "common/object_cache.hpp"
 #include "common/pod.hpp"
@@ -59,6 +60,8 @@ class VolumeManager {
   void set_csi(CsiVolumes* csi) { csi_ = csi; }
   // Sets the directory of local-path volumes, which enables restoring deleted ones.
   void set_storage_dir(std::string directory) { storage_dir_ = std::move(directory); }
+  // Makes set_up() refuse what `level` does not allow.
+  void set_security_level(SecurityLevel level) { security_level_ = level; }
 
   // Makes or refreshes every volume of the pod; idempotent. A volume that fails does not keep the
   // others from being refreshed. Returns the first error, worded for a FailedMount event.
@@ -171,6 +174,7 @@ class VolumeManager {
   std::string root_;
   std::string memory_;
   std::string storage_dir_;
+  SecurityLevel security_level_ = SecurityLevel::privileged;
   CsiVolumes* csi_ = nullptr;
   std::map<std::string, std::string>
       exclusive_claims_;                              // UID of a ReadWriteOncePod claim -> pod UID

@@ -1,0 +1,30 @@
+// What a node refuses whatever the API server says (Options::pod_security). That server may skip
+// validation, and may change any field of a pod at any time. So each step that acts on a pod checks
+// the very copy that it uses. The functions are pure.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "common/pod.hpp"
+#include "skiff/api/pod_security.hpp"
+
+namespace skiff::kubelet {
+
+using SecurityLevel = api::pod_security::Level;
+
+// Whether `name` can only mean a visible entry of the directory that it is appended to.
+bool is_file_name(std::string_view name);
+// Whether that holds for all names of the pod that the kubelet makes paths of. It does so even for
+// a pod that it rejects.
+bool has_file_names(corev1::Pod pod);
+
+// Fails with forbidden unless the pod is valid and meets `level`. Of the ephemeral containers, only
+// the one named `container` counts, so that a refused one does not end its pod.
+Result<void> check_node_policy(SecurityLevel level, corev1::Pod pod,
+                               std::string_view container = "");
+// Above `privileged`, allows only CSI volumes and the local-path volumes in `storage_dir`.
+Result<void> check_volume_policy(SecurityLevel level, corev1::PersistentVolume volume,
+                                 const std::string& storage_dir);
+
+}  // namespace skiff::kubelet
