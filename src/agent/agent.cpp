@@ -3,6 +3,7 @@
 #include <boost/asio/signal_set.hpp>
 #include <filesystem>
 
+#include "cluster_release.hpp"
 #include "kubeconfig_connection.hpp"
 #include "offline_client.hpp"
 #include "skiff/agent/addresses.hpp"
@@ -155,6 +156,10 @@ class Agent {
   }
 
   Task<Result<void>> start_worker() {
+    supervise(env_, "cluster-release", tasks_, [this](TaskGroup& group) {
+      client::HttpClient& client = kubeconfig_ ? kubeconfig_->client() : connection_->client();
+      group.spawn("cluster release", follow_cluster_release(env_, &client));
+    });
     const membership::Identity identity = worker_identity();
     SKIFF_CO_CHECK(co_await worker_->make(identity));
     // A server reports its own failed components directly.

@@ -21,6 +21,7 @@
 #include "skiff/process/access_options.hpp"
 #include "skiff/process/data_dir.hpp"
 #include "skiff/process/flag_list.hpp"
+#include "skiff/api/emulation.hpp"
 
 namespace skiff::process {
 namespace {
@@ -120,6 +121,12 @@ void add_flags(cli::Flags& f, ServerOptions& o) {
         "additional host names or IP addresses (SANs) for the API server certificate");
   f.add("write-kubeconfig", &o.write_kubeconfig, "FILE",
         "write a copy of the admin kubeconfig to this file");
+  f.add("emulated-version", &o.emulated_version, "VERSION",
+        "Kubernetes version to behave as, from " + api::kOldestRelease.text() + " to " +
+            api::kNewestRelease.text() + "; an existing cluster can move by one version (default: "
+            "the cluster's version, or " + api::kDefaultRelease.text() + " for a new cluster)");
+  f.add("feature-gates", &o.feature_gates, "NAME=BOOL,...",
+        "Kubernetes features to enable or disable (default: as in the emulated version)");
   f.group("High availability");
   f.add(
       "cluster-init", &o.cluster_init, "",
@@ -351,9 +358,24 @@ Result<void> check_node(ServerOptions& o, std::span<const std::string_view> comp
   return {};
 }
 
+// Without --emulated-version, the gates are checked once the cluster's version is known.
+Result<void> check_emulation(const ServerOptions& o) {
+  const auto gates = api::parse_gate_settings(o.feature_gates);
+  if (!gates) return annotate(gates.error(), "--feature-gates");
+  if (o.emulated_version.empty()) return {};
+  const auto release = api::parse_release(o.emulated_version);
+  if (!release) return annotate(release.error(), "--emulated-version " + o.emulated_version);
+  for (const auto& [name, enabled] : *gates) {
+    const Result<void> valid = api::check_gate(*release, name, enabled);
+    if (!valid) return annotate(valid.error(), "--feature-gates");
+  }
+  return {};
+}
+
 Result<void> check(ServerOptions& o) {
   SKIFF_CHECK(check_store(o));
   SKIFF_CHECK(check_cluster(o));
+  SKIFF_CHECK(check_emulation(o));
   SKIFF_CHECK(check_network_options(o));
   const auto period = parse_duration_flag(o.autoscaler_period);
   if (!period || *period < 1s) {

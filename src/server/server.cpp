@@ -37,6 +37,7 @@
 #include "skiff/server/cluster_api.hpp"
 #include "skiff/server/mux.hpp"
 #include "skiff/store/format.hpp"
+#include "skiff/membership/kubernetes_release.hpp"
 
 namespace skiff::server {
 namespace {
@@ -109,6 +110,7 @@ class Server {
   }
 
   Task<Result<void>> start() {
+    SKIFF_CO_CHECK(membership::assume_release(options_));
     const bool ipv6_only = agent::choose_ip_family(options_);
     SKIFF_CO_CHECK(agent::check_advertise_address(options_));
     SKIFF_CO_TRY(ranges_.cluster, Ranges::parse(options_.cluster_cidr));
@@ -144,6 +146,7 @@ class Server {
     if (options_.cluster_reset) co_return Result<void>();
     mux_.explain_unavailability([this] { return membership_->check(); });
     co_await membership_->wait_for_state(store_.get());
+    SKIFF_CO_CHECK(co_await membership::select_release(env_, store_.get(), &options_));
     SKIFF_CO_CHECK(co_await start_api());
     SKIFF_CO_CHECK(write_startup_files());
     co_return co_await start_components();

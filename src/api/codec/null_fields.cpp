@@ -5,6 +5,7 @@
 
 #include "codec/unset_field.hpp"
 #include "skiff/api/schema.hpp"
+#include "skiff/api/emulation.hpp"
 
 namespace skiff::api {
 namespace {
@@ -102,8 +103,7 @@ void for_each_null_field(const NullFields& fields, Value& value, const Visit& vi
 }  // namespace
 
 const NullFields& NullFields::of(const Value& doc) {
-  static const NullFieldTable table;
-  return table.find(doc["apiVersion"].as_string(), doc["kind"].as_string());
+  return per_release<NullFieldTable>().find(doc["apiVersion"].as_string(), doc["kind"].as_string());
 }
 
 void NullFields::append_value(std::string& out, std::string_view name, const Value& value) const {

@@ -6,6 +6,7 @@
 #include "crd/custom.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/quantity.hpp"
+#include "skiff/api/emulation.hpp"
 
 namespace skiff::api {
 namespace {
@@ -24,8 +25,7 @@ struct Tables {
 };
 
 const Tables& tables() {
-  static const Tables instance;
-  return instance;
+  return per_release<Tables>();
 }
 
 Value default_of(const Field& f) {

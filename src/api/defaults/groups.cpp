@@ -12,6 +12,7 @@
 #include "skiff/api/views/rbac.hpp"
 #include "skiff/api/views/resource.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::api {
 namespace {
@@ -47,6 +48,8 @@ void default_stateful_set_strategy(const Type& type, Value& value) {
   if (strategy.type() != kRollingUpdate || !strategy.has_rolling_update()) return;
   Value& update = edit<appsv1::StatefulSetUpdateStrategy>(value).rolling_update().json();
   default_field(*type.field("rollingUpdate")->type, update, "partition", 0);
+  if (feature_enabled("MaxUnavailableStatefulSet"))
+    default_field(*type.field("rollingUpdate")->type, update, "maxUnavailable", 1);
 }
 
 // Upstream's conversion discards the type of a claim template on input and always writes it.

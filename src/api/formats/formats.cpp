@@ -7,6 +7,7 @@
 #include <optional>
 
 #include "skiff/base/text.hpp"
+#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::api {
 namespace {
@@ -251,6 +252,17 @@ ErrorMessages network_errors(std::string_view s) {
   if (network->is_mapped_ipv4()) return {"must not have an IPv4-mapped IPv6 address"};
   if (network->masked(network->bits).bytes == network->bytes) return {};
   return {"must not have bits set beyond the prefix length"};
+}
+
+ErrorMessages legacy_network_errors(std::string_view s) {
+  const auto network = parse_network(s);
+  if (network && !network->is_mapped_ipv4() && !feature_enabled("StrictIPCIDRValidation")) return {};
+  return network_errors(s);
+}
+
+ErrorMessages service_name_errors(std::string_view s) {
+  return feature_enabled("RelaxedServiceNameValidation") ? dns1123_label_errors(s)
+                                                         : dns1035_label_errors(s);
 }
 
 bool is_strict_subnet(std::string_view inner, std::string_view outer) {

@@ -25,6 +25,9 @@ ErrorMessages ip_errors(std::string_view text);
 ErrorMessages cidr_errors(std::string_view text);
 // A CIDR without bits beyond the prefix length (KEP-4858).
 ErrorMessages network_errors(std::string_view text);
+// The same for older fields, which may have host bits unless StrictIPCIDRValidation is enabled.
+ErrorMessages legacy_network_errors(std::string_view text);
+ErrorMessages service_name_errors(std::string_view text);
 // An IP address that traffic may be sent to: not unspecified, loopback or link-local.
 ErrorMessages endpoint_ip_errors(std::string_view text);
 ErrorMessages host_name_errors(std::string_view text);             // a subdomain, not an IP address

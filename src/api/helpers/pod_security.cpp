@@ -7,6 +7,7 @@
 #include <set>
 
 #include "skiff/api/views/core.hpp"
+#include "skiff/api/version.hpp"
 
 namespace skiff::api::pod_security {
 namespace {
@@ -283,7 +284,7 @@ struct SafeSysctl {
   std::string_view name;
   int since;
 };
-constexpr std::array<SafeSysctl, 12> kSafeSysctls{{{"kernel.shm_rmid_forced", 0},
+constexpr std::array<SafeSysctl, 14> kSafeSysctls{{{"kernel.shm_rmid_forced", 0},
                                                    {"net.ipv4.ip_local_port_range", 0},
                                                    {"net.ipv4.tcp_syncookies", 0},
                                                    {"net.ipv4.ping_group_range", 0},
@@ -294,7 +295,9 @@ constexpr std::array<SafeSysctl, 12> kSafeSysctls{{{"kernel.shm_rmid_forced", 0}
                                                    {"net.ipv4.tcp_keepalive_intvl", 29},
                                                    {"net.ipv4.tcp_keepalive_probes", 29},
                                                    {"net.ipv4.tcp_rmem", 32},
-                                                   {"net.ipv4.tcp_wmem", 32}}};
+                                                   {"net.ipv4.tcp_wmem", 32},
+{"net.ipv4.tcp_slow_start_after_idle", 37},
+{"net.ipv4.tcp_notsent_lowat", 37}}};
 
 void sysctls(PodSpec spec, int minor, Violations& found) {
   std::string bad;
@@ -529,6 +532,7 @@ void read_version(const Value& labels, std::string_view mode, int& minor, FieldE
 }  // namespace
 
 bool is_safe_sysctl(std::string_view name, int minor) {
+  minor = std::min(minor, release().minor);
   return std::any_of(kSafeSysctls.begin(), kSafeSysctls.end(),
                      [&](const SafeSysctl& s) { return s.name == name && s.since <= minor; });
 }
@@ -542,11 +546,12 @@ std::string to_string(const Policy& policy) {
 
 std::vector<Violation> violations(const Policy& policy, ObjectMeta metadata, PodSpec spec) {
   Violations found;
+  const int minor = std::min(policy.minor, release().minor);
   for (const Rule& rule : kRules) {
-    if (rule.level > policy.level || policy.minor < rule.since || policy.minor > rule.until) {
+    if (rule.level > policy.level || minor < rule.since || minor > rule.until) {
       continue;
     }
-    if (policy.level == Level::restricted && policy.minor >= rule.superseded_since) continue;
+    if (policy.level == Level::restricted && minor >= rule.superseded_since) continue;
     rule.check(metadata, spec, found);
   }
   return found;

@@ -1,6 +1,10 @@
 // Discovery priorities of the built-in API groups and versions.
 #include "skiff/api/group_priority.hpp"
 
+#include <algorithm>
+
+#include "skiff/api/emulation.hpp"
+
 namespace skiff::api {
 namespace {
 
@@ -26,14 +30,24 @@ constexpr GroupPriority kPriorities[] = {
     {"discovery.k8s.io", "v1", 16200, 15},
     {"resource.k8s.io", "v1", 16200, 21},
     {"flowcontrol.apiserver.k8s.io", "v1", 16100, 21},
+    {"storagemigration.k8s.io", "v1", 15800, 15},
+};
+
+struct ServedPriorities {
+  ServedPriorities() {
+    for (const GroupPriority& p : kPriorities) {
+      if (std::ranges::count(resources(), p.group, &Resource::group) != 0) rows.push_back(p);
+    }
+  }
+  std::vector<GroupPriority> rows;
 };
 
 }  // namespace
 
-std::span<const GroupPriority> built_in_priorities() { return kPriorities; }
+std::span<const GroupPriority> built_in_priorities() { return per_release<ServedPriorities>().rows; }
 
 const GroupPriority* built_in_priority(std::string_view group, std::string_view version) {
-  for (const GroupPriority& p : kPriorities) {
+  for (const GroupPriority& p : built_in_priorities()) {
     if (p.group == group && p.version == version) return &p;
   }
   return nullptr;

@@ -16,9 +16,14 @@ const Resource* first_resource(Match match) {
   return it == all.end() ? nullptr : &*it;
 }
 
-}  // namespace
+struct TypesByName {
+  TypesByName() {
+    for (const Type* type : types()) types_by_name.emplace(type->name, type);
+  }
+  std::unordered_map<std::string_view, const Type*> types_by_name;
+};
 
-Release release() { return kDefaultRelease; }
+}  // namespace
 
 const Field* Type::field(std::string_view wanted) const noexcept {
   for (const Field& f : fields)
@@ -56,11 +61,7 @@ const Resource* storage_resource(std::string_view group, std::string_view plural
 std::span<const Type* const> types() { return tables::of(release()).types; }
 
 const Type* find_type(std::string_view definition_name) {
-  static const auto index = [] {
-    std::unordered_map<std::string_view, const Type*> map;
-    for (const Type* t : types()) map.emplace(t->name, t);
-    return map;
-  }();
+  const auto& index = per_release<TypesByName>().types_by_name;
   auto it = index.find(definition_name);
   return it == index.end() ? nullptr : it->second;
 }

@@ -1,8 +1,7 @@
 // Declares the tables that the schema compiler generates in the build directory.
 #pragma once
 
-#include "skiff/api/schema.hpp"
-#include "skiff/api/version.hpp"
+#include "skiff/api/emulation.hpp"
 
 namespace skiff::api::tables {
 
@@ -14,8 +13,6 @@ struct ReleaseTables {
 
 extern const std::span<const ReleaseTables> releases;  // from kOldestRelease to kNewestRelease
 
-inline const ReleaseTables& of(Release release) {
-  return releases[static_cast<std::size_t>(release.minor - kOldestRelease.minor)];
-}
+inline const ReleaseTables& of(Release release) { return releases[index_of(release)]; }
 
 }  // namespace skiff::api::tables

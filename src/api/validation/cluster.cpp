@@ -56,7 +56,7 @@ void check_node(const Subject& s) {
   validate_taints(s.errors, "spec.taints", spec.taints());
   const auto cidrs = spec.pod_cidrs();
   for (const auto& [here, cidr] : elements("spec.podCIDRs", cidrs))
-    check_text(s.errors, here, cidr, network_errors);
+    check_text(s.errors, here, cidr, legacy_network_errors);
   const auto is_ipv6 = [&](std::size_t i) { return cidrs[i].find(':') != std::string::npos; };
   if (cidrs.size() > 2 || (cidrs.size() == 2 && is_ipv6(0) == is_ipv6(1)))
     s.errors.invalid("spec.podCIDRs", cidrs.json(),

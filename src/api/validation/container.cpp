@@ -5,6 +5,7 @@
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/base/step_limit.hpp"
 #include "validation/validation.hpp"
+#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::api {
 namespace {
@@ -238,6 +239,11 @@ void validate_restart_rules(FieldErrors& errors, const Path& path, corev1::Conta
   for (std::size_t i = 0; i < rules.size(); ++i)
     check_max_items(errors, child(at(here, i), "exitCodes.values"), rules[i].exit_codes().values(),
                     kMaxExitCodes);
+  if (feature_enabled("RestartAllContainersOnContainerExits")) return;
+  for (const auto& [rule_path, rule] : elements(here, rules)) {
+    if (rule.action() == corev1::ContainerRestartRuleAction::kRestartAllContainers)
+      errors.not_supported(child(rule_path, "action"), rule.action().str(), {"Restart"});
+  }
 }
 
 // `names` are those of the pod's containers that have been validated so far.

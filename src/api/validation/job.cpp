@@ -12,6 +12,7 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/api/time_zone.hpp"
 #include "skiff/api/views/batch.hpp"
+#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::api {
 namespace {
@@ -226,23 +227,32 @@ void copy_resources(ListEditor<corev1::Container> to, ListView<corev1::Container
       containers[i].set_resources(if_set(from[i].resources()));
 }
 
-// The scheduling directives and resources of a suspended Job are mutable.
-Document<corev1::PodTemplateSpec> with_mutable_fields_of(corev1::PodTemplateSpec before,
-                                                         corev1::PodTemplateSpec now) {
-  Document result(before);
-  result.edit()
-      .metadata()
-      .set_labels(if_set(now.labels()))
-      .set_annotations(if_set(now.annotations()));
-  const Editor<corev1::PodSpec> spec = result.edit().spec();
-  spec.set_node_selector(if_set(now.spec().node_selector()))
-      .set_tolerations(if_set(now.spec().tolerations()))
-      .set_scheduling_gates(if_set(now.spec().scheduling_gates()));
-  spec.affinity().set_node_affinity(if_set(now.spec().affinity().node_affinity()));
+void copy_scheduling_directives(Editor<corev1::PodTemplateSpec> to, corev1::PodTemplateSpec from) {
+  to.metadata().set_labels(if_set(from.labels())).set_annotations(if_set(from.annotations()));
+  const Editor<corev1::PodSpec> spec = to.spec();
+  spec.set_node_selector(if_set(from.spec().node_selector()))
+      .set_tolerations(if_set(from.spec().tolerations()))
+      .set_scheduling_gates(if_set(from.spec().scheduling_gates()));
+  spec.affinity().set_node_affinity(if_set(from.spec().affinity().node_affinity()));
   if (spec.view().affinity().json().empty()) spec.clear_affinity();
-  copy_resources(spec.init_containers(), now.spec().init_containers());
-  copy_resources(spec.containers(), now.spec().containers());
-  return result;
+}
+
+// The scheduling directives and resources of a suspended Job are mutable.
+bool is_allowed_template_update(corev1::PodTemplateSpec now, batchv1::Job old) {
+  if (now == old.spec().template_()) return true;
+  if (!old.spec().suspend()) return false;
+  const batchv1::JobStatus status = old.status();
+  const bool idle =
+      status.active() == 0 && (has_true_condition(status, "Suspended") || !status.has_start_time());
+  Document allowed(old.spec().template_());
+  if (feature_enabled("MutableSchedulingDirectivesForSuspendedJobs") ? idle
+                                                                     : !status.has_start_time())
+    copy_scheduling_directives(allowed.edit(), now);
+  if (idle && feature_enabled("MutablePodResourcesForSuspendedJobs")) {
+    copy_resources(allowed.edit().spec().init_containers(), now.spec().init_containers());
+    copy_resources(allowed.edit().spec().containers(), now.spec().containers());
+  }
+  return now == *allowed;
 }
 
 void check_job_update(FieldErrors& errors, batchv1::JobSpec spec, batchv1::Job old) {
@@ -252,12 +262,7 @@ void check_job_update(FieldErrors& errors, batchv1::JobSpec spec, batchv1::Job o
       is_indexed(spec) && completions == if_set(spec.has_parallelism(), spec.parallelism());
   if (!elastic && completions != if_set(before.has_completions(), before.completions()))
     invalid_field(errors, "spec", spec, "completions", kImmutable);
-  const batchv1::JobStatus status = old.status();
-  const bool suspended = before.suspend() && status.active() == 0 &&
-                         (has_true_condition(status, "Suspended") || !status.has_start_time());
-  const corev1::PodTemplateSpec pod = spec.template_();
-  if (suspended ? pod != *with_mutable_fields_of(before.template_(), pod)
-                : pod != before.template_())
+  if (!is_allowed_template_update(spec.template_(), old))
     invalid_field(errors, "spec", spec, "template", kImmutable);
 }
 

@@ -13,7 +13,7 @@ constexpr std::size_t kMaxAnnotationsBytes = 256U << 10U;
 constexpr std::size_t kMaxManagerLength = 128;
 constexpr std::size_t kMaxCronJobNameLength = 52;  // jobs add eleven characters
 
-enum class NameRule : std::uint8_t { subdomain, label, path_segment };
+enum class NameRule : std::uint8_t { subdomain, label, service, path_segment };
 
 NameRule name_rule(const Resource& r) {
   if (r.group == "rbac.authorization.k8s.io") return NameRule::path_segment;
@@ -22,7 +22,8 @@ NameRule name_rule(const Resource& r) {
   // Recorders name an Event after its object. Only events.k8s.io requires a subdomain.
   if (r.is("", "events") || r.is("policy", "poddisruptionbudgets")) return NameRule::path_segment;
   if (r.is("", "namespaces")) return NameRule::label;
-  if (r.is("", "services") || r.is("apps", "statefulsets")) return NameRule::label;
+  if (r.is("", "services")) return NameRule::service;
+  if (r.is("apps", "statefulsets")) return NameRule::label;
   if (r.is("networking.k8s.io", "ipaddresses"))
     return NameRule::path_segment;  // checked further with the rest of the kind
   if (r.is("apiregistration.k8s.io", "apiservices")) return NameRule::path_segment;
@@ -33,6 +34,8 @@ ErrorMessages name_errors(const Resource& r, std::string_view name) {
   switch (name_rule(r)) {
     case NameRule::label:
       return dns1123_label_errors(name);
+    case NameRule::service:
+      return service_name_errors(name);
     case NameRule::path_segment:
       return path_segment_errors(name);
     case NameRule::subdomain:

@@ -21,7 +21,7 @@ void validate_backend(FieldErrors& errors, const Path& path, networkingv1::Ingre
   const networkingv1::IngressServiceBackend service = backend.service();
   if (!service.is_set()) return errors.required(path, "resource or service backend is required");
   if (!service.name().empty())
-    check_text(errors, child(path, "service.name"), service.name(), dns1123_label_errors);
+    check_text(errors, child(path, "service.name"), service.name(), service_name_errors);
   const networkingv1::ServiceBackendPort port = service.port();
   if (!port.name().empty() && port.number() != 0)
     errors.invalid(path, service.json(), "cannot set both port name & port number");
@@ -105,10 +105,10 @@ void check_ingress(const Subject& s) {
 
 void validate_ip_block(FieldErrors& errors, const Path& path, networkingv1::IPBlock block) {
   if (block.cidr().empty()) return;  // the schema requires it
-  check_text(errors, child(path, "cidr"), block.cidr(), network_errors);
+  check_text(errors, child(path, "cidr"), block.cidr(), legacy_network_errors);
   if (!cidr_errors(block.cidr()).empty()) return;
   for (const auto& [here, except] : elements(path, "except", block.except())) {
-    check_text(errors, here, except, network_errors);
+    check_text(errors, here, except, legacy_network_errors);
     if (cidr_errors(except).empty() && !is_strict_subnet(except, block.cidr()))
       errors.invalid(here, except, "must be a strict subset of `cidr`");
   }

@@ -388,6 +388,18 @@ void check_resize(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpec befo
                              before.init_containers()) ||
       !same)
     return;
+  const auto has_resources = [](corev1::PodSpec spec) {
+    return !spec.resources().requests().empty() || !spec.resources().limits().empty();
+  };
+  if ((has_resources(now) || has_resources(before)) &&
+      !feature_enabled("InPlacePodLevelResourcesVerticalScaling"))
+    return errors.forbidden("spec.resources", "pods with pod-level resources cannot be resized");
+  for (std::size_t i = 0; i < now.init_containers().size(); ++i) {
+    const corev1::Container container = now.init_containers()[i];
+    if (!is_sidecar(container) && container != before.init_containers()[i] &&
+        !feature_enabled("InPlacePodVerticalScalingInitContainers"))
+      return errors.forbidden("spec", "only sidecars among the init containers can be resized");
+  }
   Document restored(now);
   const auto check_containers = [&](const Path& path, ListEditor<corev1::Container> list,
                                     ListView<corev1::Container> old) {

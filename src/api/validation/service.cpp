@@ -148,7 +148,7 @@ void validate_addresses(FieldErrors& errors, corev1::ServiceSpec spec) {
     check_text(errors, here, ip, endpoint_ip_errors);
   for (const auto& [here, range] :
        elements("spec.loadBalancerSourceRanges", spec.load_balancer_source_ranges()))
-    check_text(errors, here, trim(range), network_errors);
+    check_text(errors, here, trim(range), legacy_network_errors);
   const auto families = spec.ip_families();
   for (std::size_t i = 0; i < families.size(); ++i) {
     if (families[i] != "IPv4" && families[i] != "IPv6")
@@ -173,7 +173,7 @@ void validate_service_annotations(FieldErrors& errors, corev1::Service service) 
   if (service.spec().type() != corev1::ServiceType::kLoadBalancer)
     errors.forbidden(path, "may only be used when `type` is 'LoadBalancer'");
   for (std::string_view rest = trim(annotations[kRanges]); !rest.empty();)
-    check_text(errors, path, trim(next_token(rest, ',')), network_errors);
+    check_text(errors, path, trim(next_token(rest, ',')), legacy_network_errors);
 }
 
 void check_service_update(FieldErrors& errors, corev1::ServiceSpec now,

@@ -10,6 +10,7 @@
 #include "skiff/api/crd.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/devices.hpp"
+#include "skiff/api/emulation.hpp"
 
 namespace skiff::api {
 namespace {
@@ -31,17 +32,21 @@ struct PathFrame {
   }
 };
 
-const StructRule* find_struct_rule(const Type& type) {
-  static const auto rules = [] {
-    std::unordered_map<const Type*, const StructRule*> map;
+struct StructRules {
+  StructRules() {
     for (auto list :
          {struct_rules(), admission_struct_rules(), autoscaling_struct_rules(),
           flow_control_struct_rules(), pod_os_struct_rules(), volume_source_struct_rules()})
-      for (const StructRule& r : list) map.emplace(find_type(r.type), &r);
-    SKIFF_ASSERT(!map.contains(nullptr),
+      for (const StructRule& r : list) by_type.emplace(find_type(r.type), &r);
+    // Older releases lack some of the types.
+    SKIFF_ASSERT(release() < kDefaultRelease || !by_type.contains(nullptr),
                  "a validation rule refers to a type that is not in the schema");
-    return map;
-  }();
+  }
+  std::unordered_map<const Type*, const StructRule*> by_type;
+};
+
+const StructRule* find_struct_rule(const Type& type) {
+  const auto& rules = per_release<StructRules>().by_type;
   const auto found = rules.find(&type);
   return found == rules.end() ? nullptr : found->second;
 }
@@ -209,19 +214,17 @@ class SchemaValidator {
   bool in_stateful_set_ = false;  // its controller overwrites the pod's hostname and subdomain
 };
 
-const std::unordered_multimap<const Type*, const KindRule*>& kind_rules() {
-  static const auto rules = [] {
-    std::unordered_multimap<const Type*, const KindRule*> map;
+struct KindRules {
+  KindRules() {
     for (auto list :
          {pod_rules(), pod_status_rules(), event_rules(), autoscaling_rules(), flow_control_rules(),
           service_rules(), workload_rules(), config_rules(), cluster_rules(), network_rules(),
           storage_rules(), extension_rules(), admission_rules(), certificate_rules(),
           warning_rules(), devices::claim_rules(), devices::slice_rules()})
-      for (const KindRule& r : list) map.emplace(find_type(r.type), &r);
-    return map;
-  }();
-  return rules;
-}
+      for (const KindRule& r : list) by_type.emplace(find_type(r.type), &r);
+  }
+  std::unordered_multimap<const Type*, const KindRule*> by_type;
+};
 
 bool writes_status(std::string_view subresource) {
   return subresource == "status" || subresource == "approval";
@@ -271,7 +274,7 @@ void validate_custom(const Subject& s) {
 void validate_built_in(const Subject& s) {
   validate_metadata(s.resource, s.doc, s.old, s.errors);
   validate_against_schema(s);
-  auto [first, last] = kind_rules().equal_range(s.resource.type);
+  auto [first, last] = per_release<KindRules>().by_type.equal_range(s.resource.type);
   for (auto rule = first; rule != last; ++rule)
     if (rule->second->for_status == writes_status(s.subresource)) rule->second->check(s);
 }

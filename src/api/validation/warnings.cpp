@@ -6,6 +6,7 @@
 #include "skiff/api/views/networking.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
+#include "skiff/api/version.hpp"
 
 namespace skiff::api {
 namespace {
@@ -80,11 +81,11 @@ void warn_for_service(const Subject& s) {
     s.errors.warn(R"(spec.externalName is ignored when spec.type is not "ExternalName")");
   warn_about_annotation(s, "service.kubernetes.io/topology-aware-hints",
                         "service.kubernetes.io/topology-mode");
-  if (spec.traffic_distribution() == corev1::TrafficDistribution::kPreferClose)
+  if (spec.traffic_distribution() == corev1::TrafficDistribution::kPreferClose && release() >= Release{35})
     s.errors.warn(R"(spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone")");
   if (has_external_ips && is_external_name)
     s.errors.warn(R"(spec.externalIPs is ignored when spec.type is "ExternalName")");
-  else if (has_external_ips && !headless)
+  else if (has_external_ips && !headless && release() >= Release{36})
     s.errors.warn("spec.externalIPs is deprecated since v1.36");
   if (!headless) return;
   if (!spec.load_balancer_ip().empty())

@@ -4,6 +4,7 @@
 
 #include "skiff/api/codec.hpp"
 #include "skiff/api/views/resource.hpp"
+#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -71,7 +72,7 @@ Result<void> admit_claim_status(AccessChecks& checks, const registry::AdmissionR
   const api::Resource& kind = *request.resource;
   const bool applies = kind.is("resource.k8s.io", "resourceclaims") && request.old &&
                        request.object && request.target->subresource == "status";
-  if (!applies) return {};
+  if (!applies || !api::feature_enabled("DRAResourceClaimGranularStatusAuthorization")) return {};
   const User& user = *request.context->user;
   const auto now = resourcev1::ResourceClaim(*request.object).status();
   const auto before = resourcev1::ResourceClaim(*request.old).status();

@@ -1,5 +1,6 @@
 #include "openapi/schema.hpp"
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/api/emulation.hpp"
 
 namespace skiff::apiserver::openapi {
 namespace {
@@ -140,9 +141,9 @@ void add_kind(KindsByType& into, const Type* type, std::string_view group, std::
     list.push_back(std::move(gvk));
 }
 
-const KindsByType& kinds_by_type() {
-  static const KindsByType table = [] {
-    KindsByType out;
+struct BuiltInKinds {
+  BuiltInKinds() {
+    KindsByType& out = by_type;
     for (const api::Resource& r : api::resources()) {
       add_kind(out, r.type, r.group, r.version, r.kind);
       add_kind(out, api::list_type(r), r.group, r.version, std::string(r.kind) + "List");
@@ -157,10 +158,11 @@ const KindsByType& kinds_by_type() {
     }
     const Type* status = api::find_type("io.k8s.apimachinery.pkg.apis.meta.v1.Status");
     add_kind(out, status, "", "v1", "Status");
-    return out;
-  }();
-  return table;
-}
+  }
+  KindsByType by_type;
+};
+
+const KindsByType& kinds_by_type() { return api::per_release<BuiltInKinds>().by_type; }
 
 Value type_schema(Dialect dialect, const Type& type) {
   Value properties = Value::object();

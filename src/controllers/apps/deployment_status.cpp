@@ -1,6 +1,8 @@
 // Computes a Deployment's status and conditions.
 #include "apps/deployment_plan.hpp"
 
+#include "skiff/api/feature_gates.hpp"
+
 namespace skiff::controllers {
 namespace {
 
@@ -109,6 +111,7 @@ Document<appsv1::DeploymentStatus> plan_status(const Rollout& r, WallTime now) {
     if (!set.terminating) terminating.reset();
     if (terminating) *terminating += *set.terminating;
   }
+  if (!api::feature_enabled("DeploymentReplicaSetTerminatingReplicas")) terminating.reset();
   Document<appsv1::DeploymentStatus> status;
   const auto edit = status.edit();
   edit.set_observed_generation(omit_empty(r.deployment->generation()))

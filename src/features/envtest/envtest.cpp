@@ -4,11 +4,13 @@
 #include <unistd.h>
 
 #include <boost/asio/signal_set.hpp>
+#include <cerrno>
 #include <cstdio>
 #include <cstdlib>
 #include <filesystem>
 
-#include "skiff/api/feature_gates.hpp"
+#include "skiff/api/emulation.hpp"
+#include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/flags.hpp"
@@ -23,6 +25,8 @@ namespace {
 namespace fs = std::filesystem;
 
 constexpr const char* kDirectoryPath = "/skiff/data-dir";
+// Beside the links: the default of --emulated-version.
+constexpr const char* kReleaseFile = "emulated-version";
 
 int fail_program(const char* program, const std::string& message) {
   std::fprintf(stderr, "%s: %s\n", program, message.c_str());
@@ -101,6 +105,11 @@ constexpr const char* kIgnored[] = {"advertise-address",
                                     "vmodule",
                                     "watch-cache"};
 
+std::string emulated_version_help() {
+  return "Kubernetes version, from " + api::kOldestRelease.text() + " to " +
+         api::kNewestRelease.text() + " (default " + api::kDefaultRelease.text() + ")";
+}
+
 void add_api_flags(cli::Flags& f, ApiFlags& a, process::ServerOptions& o) {
   f.add("etcd-servers", &a.etcd_servers, "URL,...", "etcd endpoints");
   f.add("secure-port", &o.https_port, "PORT", "API server port");
@@ -121,21 +130,41 @@ void add_api_flags(cli::Flags& f, ApiFlags& a, process::ServerOptions& o) {
   f.add("service-account-key-file", &a.verification_key, "FILE",
         "key that verifies ServiceAccount tokens");
   f.add("feature-gates", &a.feature_gates, "NAME=BOOL,...",
-        "feature gates cannot be switched; a warning names those that differ from the default");
+        "Kubernetes features to enable or disable; a warning names those that cannot be switched");
+  f.add("emulated-version", &o.emulated_version, "VERSION", emulated_version_help());
   process::add_access_flags(f, *o.access);
   for (const char* name : kIgnored)
     f.add(name, &a.ignored, "VALUE", "accepted for compatibility and ignored");
   f.add("help", &a.help, "", "show this help", 'h');
 }
 
-Result<void> check_flags(const ApiFlags& a) {
+// The release that `skiff envtest` has chosen for the directory of `program`, or "".
+Result<std::string> release_of_directory(const fs::path& program) {
+  const fs::path file = program.parent_path() / kReleaseFile;
+  std::error_code ec;
+  if (!program.has_parent_path() || !fs::exists(file, ec)) return std::string();
+  SKIFF_TRY(const std::string text, files::read(file.string()));
+  return std::string(trim(text));
+}
+
+// Test suites pass gates that were meant for kube-apiserver, so those that skiff cannot switch are
+// left out with a warning.
+Result<void> check_flags(const ApiFlags& a, process::ServerOptions& o) {
   if (a.etcd_servers.empty()) return Error{Code::bad_request, "--etcd-servers must be specified"};
-  for (std::string_view setting : split(a.feature_gates, ',')) {
-    const std::string name(trim(next_token(setting, '=')));
-    const std::optional<bool> enabled = api::find_feature_gate(name);
-    if (!enabled || iequals(trim(setting), *enabled ? "true" : "false")) continue;
-    std::fprintf(stderr, "warning: feature gate %s cannot be switched and stays %s\n", name.c_str(),
-                 *enabled ? "enabled" : "disabled");
+  if (o.emulated_version.empty()) {
+    SKIFF_TRY(o.emulated_version, release_of_directory(program_invocation_name));
+  }
+  const Result<api::Release> release =
+      o.emulated_version.empty() ? api::kDefaultRelease : api::parse_release(o.emulated_version);
+  if (!release) return annotate(release.error(), "--emulated-version " + o.emulated_version);
+  const auto gates = api::parse_gate_settings(a.feature_gates);
+  if (!gates) return annotate(gates.error(), "--feature-gates");
+  for (const auto& [name, enabled] : *gates) {
+    if (const Result<void> valid = api::check_gate(*release, name, enabled); !valid) {
+      std::fprintf(stderr, "warning: %s\n", valid.error().message.c_str());
+    } else {
+      o.feature_gates += name + (enabled ? "=true," : "=false,");
+    }
   }
   return {};
 }
@@ -187,17 +216,24 @@ Result<void> link_to(const fs::path& target, const fs::path& link) {
 
 int envtest_main(std::vector<std::string> args) {
   bool help = false;
+  std::string version;
   cli::Flags flags;
+  flags.add("emulated-version", &version, "VERSION", emulated_version_help());
   flags.add("help", &help, "", "show this help", 'h');
   const auto rest = flags.parse(args);
   if (!rest || rest->size() > 1 || help) {
     std::fprintf(
         help ? stdout : stderr,
-        "usage: export KUBEBUILDER_ASSETS=$(skiff envtest)\n\n"
+        "usage: export KUBEBUILDER_ASSETS=$(skiff envtest [FLAGS])\n\n"
         "Lets tests that use controller-runtime's envtest start skiff instead of etcd and\n"
         "kube-apiserver. Creates symlinks in DIRECTORY (skiff envtest DIRECTORY), by default in\n"
-        "~/.cache/skiff/envtest.\n");
+        "~/.cache/skiff/envtest.\n\nFlags:\n%s", flags.help().c_str());
     return help ? 0 : 1;
+  }
+  if (!version.empty()) {
+    const auto release = api::parse_release(version);
+    if (!release) return fail_program("skiff envtest", "--emulated-version: " + release.error().message);
+    version = release->text();
   }
   fs::path directory;
   if (!rest->empty()) {
@@ -208,7 +244,7 @@ int envtest_main(std::vector<std::string> args) {
     directory = cache != nullptr && *cache != '\0'
                     ? fs::path(cache)
                     : fs::path(home != nullptr ? home : "/tmp") / ".cache";
-    directory /= "skiff/envtest";
+    directory /= version.empty() ? "skiff/envtest" : "skiff/envtest-" + version;
   }
   std::error_code ec;
   fs::create_directories(directory, ec);
@@ -217,6 +253,11 @@ int envtest_main(std::vector<std::string> args) {
     if (const auto created = link_to(self, directory / name); !created) {
       return fail_program("skiff envtest", created.error().message);
     }
+  }
+  if (version.empty()) {
+    fs::remove(directory / kReleaseFile, ec);
+  } else if (const auto written = files::write_public((directory / kReleaseFile).string(), version + "\n"); !written) {
+    return fail_program("skiff envtest", written.error().message);
   }
   std::printf("%s\n", directory.c_str());
   return 0;
@@ -264,7 +305,7 @@ int kube_apiserver_main(std::vector<std::string> args) {
     std::printf("skiff envtest's kube-apiserver\n\n%s", flags.help().c_str());
     return 0;
   }
-  Result<void> valid = check_flags(a);
+  Result<void> valid = check_flags(a, o);
   if (valid) valid = choose_store(a, o);
   if (!valid) return fail_program("kube-apiserver", valid.error().message);
   o.provided.certificate = a.certificate.empty() ? a.cert_dir + "/apiserver.crt" : a.certificate;

@@ -16,6 +16,7 @@
 #include "skiff/linux/netlink.hpp"
 #include "skiff/localcluster/namespace_init.hpp"
 #include "translation.hpp"
+#include "skiff/api/version.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -27,6 +28,8 @@ using api::Value;
 struct ServerShortcuts {
   std::int64_t simulated_nodes = 0;
   std::string registries;
+  std::string emulated_version;
+  std::string feature_gates;
   std::vector<std::string> manifests;
 };
 
@@ -41,6 +44,11 @@ void add_up_flags(cli::Flags& f, UpArguments& a, ServerShortcuts& server) {
         "host's)");
   f.add("sim-nodes", &server.simulated_nodes, "N",
         "number of additional simulated nodes (default 0)");
+  f.add("emulated-version", &server.emulated_version, "VERSION",
+        "Kubernetes version, from " + api::kOldestRelease.text() + " to " +
+            api::kNewestRelease.text() + " (default " + api::kDefaultRelease.text() + ")");
+  f.add("feature-gates", &server.feature_gates, "NAME=BOOL,...",
+        "Kubernetes features to enable or disable (default: as in the emulated version)");
   f.add("port", &v.port, "PORT", "API server port (default: the first free port from 6443)");
   f.add("address", &v.address, "ADDR",
         "IPv4 address that forwarded ports listen on (default 127.0.0.1)");
@@ -87,7 +95,7 @@ Result<void> resolve_paths(UpArguments& a, const cli::Flags& flags,
   if (!a.kubeconfig.empty()) a.kubeconfig = absolute(a.kubeconfig);
   for (const cli::Flags::Setting& flag : flags.settings()) {
     const bool shortcut =
-        flag.name == "sim-nodes" || flag.name == "registries" || flag.name == "manifests";
+        flag.name == "sim-nodes" || flag.name == "registries" || flag.name == "manifests" || flag.name == "emulated-version" || flag.name == "feature-gates";
     if (a.given.insert(flag.name).second && shortcut) {
       server_args.push_back("--" + flag.name + "=" + flag.value);
     }

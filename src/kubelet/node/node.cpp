@@ -16,6 +16,7 @@
 #include "skiff/linux/cgroup.hpp"
 #include "skiff/linux/kernel.hpp"
 #include "skiff/wellknown/forwarded_ports.hpp"
+#include "skiff/api/version.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -74,6 +75,14 @@ std::string allocatable_of(const std::string& capacity, const Options& options,
 // Happens after a suspend or network partition. Pods are evicted unless the status is updated.
 bool is_marked_unknown(corev1::Node node) {
   return api::find_condition(node.status(), "Ready").status() == "Unknown";
+}
+
+// An agent's release follows the cluster's, also after the kubelet has started.
+std::string with_current_release(const std::string& version) {
+  constexpr std::string_view kMark = "+skiff";
+  const std::size_t mark = version.find(kMark);
+  if (mark == std::string::npos) return version;
+  return api::git_version() + version.substr(mark + kMark.size());
 }
 
 }  // namespace
@@ -204,7 +213,7 @@ void NodeReporter::add_node_info(StatusEditor status) const {
       .set_kernel_version(machine_.kernel_version)
       .set_os_image(machine_.os_image)
       .set_container_runtime_version(info.name + "://" + info.version)
-      .set_kubelet_version(options_.version)
+      .set_kubelet_version(with_current_release(options_.version))
       .set_kube_proxy_version("")
       .set_operating_system("linux")
       .set_architecture(machine_.architecture);

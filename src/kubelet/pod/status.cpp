@@ -6,6 +6,7 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/base/clock.hpp"
+#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -120,7 +121,7 @@ void set_container_status(api::Editor<corev1::ContainerStatus> out, corev1::Pod 
   if (!ephemeral) out.set_started(running && (health == nullptr || health->started));
   if (running && s->user_known) set_user(out, *s);
   set_resources(out, container, running, in);
-  if (const auto devices = in.device_health.find(name); devices != in.device_health.end()) {
+  if (const auto devices = in.device_health.find(name); devices != in.device_health.end() && api::feature_enabled("ResourceHealthStatus")) {
     out.set_allocated_resources_status(devices->second);
   }
   set_volume_mounts(out, container);
@@ -363,6 +364,7 @@ StatusPatch make_status(corev1::Pod pod, const StatusInput& in) {
   if (!init->empty()) status.set_init_container_statuses(std::move(init));
   status.set_container_statuses(std::move(regular));
   if (!ephemeral->empty()) status.set_ephemeral_container_statuses(std::move(ephemeral));
+  if (!api::feature_enabled("InPlacePodLevelResourcesVerticalScaling")) return patch;
   for (const auto& [name, amount] : api::pod_requests(pod.json(), {.use_status = false})) {
     status.allocated_resources().set(name, Value(amount.to_string()));
   }

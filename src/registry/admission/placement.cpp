@@ -11,6 +11,7 @@
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::registry::admission {
 namespace {
@@ -223,7 +224,7 @@ Result<void> limit_anti_affinity(Call& call, Value& pod, const Value*) {
 }
 
 void copy_topology(const Core& core, std::string_view node, Value& doc) {
-  if (node.empty()) return;
+  if (node.empty() || !api::feature_enabled("PodTopologyLabelsAdmission")) return;
   const ItemPtr item = core.find("", "nodes", "", node);
   if (!item) return;
   const ObjectPtr object = object_of(item);

@@ -10,6 +10,7 @@
 #include "storage/keys.hpp"
 #include "strategy/devices.hpp"
 #include "strategy/strategy.hpp"
+#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -180,8 +181,10 @@ void add_workloads(std::vector<Strategy>& rows) {
   job.inherits_labels = true;
   rows.push_back(job);
   rows.push_back(with_generation("batch", "cronjobs", "{}"));
-  rows.push_back(with_status("autoscaling", "horizontalpodautoscalers",
-                             R"({"currentMetrics":null,"desiredReplicas":0})"));
+  Strategy autoscaler = with_status("autoscaling", "horizontalpodautoscalers",
+                             R"({"currentMetrics":null,"desiredReplicas":0})");
+  autoscaler.has_generation = api::feature_enabled("HPAGeneration");
+  rows.push_back(autoscaler);
   Strategy budget = with_generation("policy", "poddisruptionbudgets", kBudgetStatus);
   budget.needs_resource_version = true;
   rows.push_back(budget);

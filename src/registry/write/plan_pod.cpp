@@ -9,6 +9,7 @@
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"
 #include "write/plan.hpp"
+#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -154,8 +155,10 @@ Result<void> finish_binding(Call& call, const Write&, Plan& plan) {
   pod.spec().set_node_name(binding.target().name());
   for (const auto [key, value] : binding.annotations())
     pod.metadata().annotations().set(key, value);
+  if (api::feature_enabled("PodTopologyLabelsAdmission")) {
   for (const auto [key, value] : binding.labels()) pod.metadata().labels().set(key, value);
-  pod.status().clear_nominated_node_name();
+}
+  if (api::feature_enabled("ClearingNominatedNodeNameAfterBinding")) pod.status().clear_nominated_node_name();
   set_true_condition(pod, "PodScheduled", "", "", call.core.now());
   plan.ops.push_back(put_op(pods_resource(), *item, doc));
   plan.created = true;

@@ -16,7 +16,8 @@ constexpr std::string_view kFlagsOfOneCluster[] = {
 constexpr std::string_view kPortableFlags[] = {
     "--cluster-cidr", "--cluster-dns", "--cluster-domain", "--default-registry",
     "--deleted-volume-retention", "--disable", "--disable-admission-plugins", "--durability",
-    "--enable-admission-plugins", "--encrypt", "--helm-job-image", "--history", "--history-bytes",
+    "--enable-admission-plugins", "--emulated-version", "--encrypt", "--feature-gates",
+    "--helm-job-image", "--history", "--history-bytes",
     "--horizontal-pod-autoscaler-sync-period", "--ingress-ports", "--kubelet-port", "--log-level",
     "--node-label", "--node-taint", "--pod-network", "--proxy-mode", "--service-cidr",
     "--service-node-port-range", "--sim-nodes", "--snapshot-retention", "--snapshot-schedule"};

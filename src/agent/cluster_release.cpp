@@ -1,0 +1,44 @@
+#include "cluster_release.hpp"
+
+#include <algorithm>
+
+#include "skiff/api/codec.hpp"
+#include "skiff/api/emulation.hpp"
+#include "skiff/base/backoff.hpp"
+#include "skiff/base/log.hpp"
+
+namespace skiff::agent {
+namespace {
+
+constexpr Duration kReleaseCheckInterval = 60s;
+
+Task<Result<api::Release>> ask_for_release(client::HttpClient* client) {
+  http::ClientRequest request;
+  request.url = "/version";
+  request.timeout = 10s;
+  SKIFF_CO_TRY(const http::ClientResponse response, co_await client->request(std::move(request)));
+  SKIFF_CO_TRY(const api::Value version, api::parse_json(response.body));
+  // The gitVersion of a kube-apiserver is that of its binary, whatever it emulates.
+  const std::string& emulated = version["emulationMinor"].as_string();
+  co_return api::release_of(emulated.empty() ? version["gitVersion"].as_string() : "1." + emulated);
+}
+
+}  // namespace
+
+Task<void> follow_cluster_release(Env env, client::HttpClient* client) {
+  for (Backoff backoff(1s, kReleaseCheckInterval);;) {
+    const Result<api::Release> theirs = co_await ask_for_release(client);
+    if (theirs) {
+      api::Emulation nearest;
+      nearest.release = std::clamp(*theirs, api::kOldestRelease, api::kNewestRelease);
+      if (nearest.release != api::release() && api::emulate(nearest)) {
+        log::info("agent", "following the cluster's Kubernetes version",
+                  {{"version", nearest.release.text()}});
+      }
+    }
+    const Duration pause = theirs ? kReleaseCheckInterval : backoff.next();
+    co_await env.clock->sleep_for(pause);
+  }
+}
+
+}  // namespace skiff::agent
