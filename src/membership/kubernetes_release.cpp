@@ -89,8 +89,8 @@ Result<void> check_move(const store::Store& store, Release from, const api::Emul
   SKIFF_TRY(const auto servers, releases_of_servers(store));
   for (const auto& [name, release] : servers) {
     if (std::abs(to.minor - release.minor) <= 1) continue;
-    return refuse("the server " + name + " is still at " + release.text() +
-                  "; restart it at " + from.text() + " or remove it first");
+    return refuse("the server " + name + " is still at " + release.text() + "; restart it at " +
+                  from.text() + " or remove it first");
   }
   if (to > from) return {};
   SKIFF_CHECK(api::emulate({from}));  // the objects are read with the schema that wrote them

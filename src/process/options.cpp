@@ -11,6 +11,7 @@
 #include "kubeconfig_options.hpp"
 #include "network_options.hpp"
 #include "node_identity.hpp"
+#include "skiff/api/emulation.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/text.hpp"
@@ -21,7 +22,6 @@
 #include "skiff/process/access_options.hpp"
 #include "skiff/process/data_dir.hpp"
 #include "skiff/process/flag_list.hpp"
-#include "skiff/api/emulation.hpp"
 
 namespace skiff::process {
 namespace {
@@ -123,8 +123,10 @@ void add_flags(cli::Flags& f, ServerOptions& o) {
         "write a copy of the admin kubeconfig to this file");
   f.add("emulated-version", &o.emulated_version, "VERSION",
         "Kubernetes version to behave as, from " + api::kOldestRelease.text() + " to " +
-            api::kNewestRelease.text() + "; an existing cluster can move by one version (default: "
-            "the cluster's version, or " + api::kDefaultRelease.text() + " for a new cluster)");
+            api::kNewestRelease.text() +
+            "; an existing cluster can move by one version (default: "
+            "the cluster's version, or " +
+            api::kDefaultRelease.text() + " for a new cluster)");
   f.add("feature-gates", &o.feature_gates, "NAME=BOOL,...",
         "Kubernetes features to enable or disable (default: as in the emulated version)");
   f.group("High availability");

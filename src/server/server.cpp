@@ -17,6 +17,7 @@
 #include "skiff/client/endpoints.hpp"
 #include "skiff/membership/certificates.hpp"
 #include "skiff/membership/encryption.hpp"
+#include "skiff/membership/kubernetes_release.hpp"
 #include "skiff/membership/membership.hpp"
 #include "skiff/membership/server_name.hpp"
 #include "skiff/membership/shared_tokens.hpp"
@@ -37,7 +38,6 @@
 #include "skiff/server/cluster_api.hpp"
 #include "skiff/server/mux.hpp"
 #include "skiff/store/format.hpp"
-#include "skiff/membership/kubernetes_release.hpp"
 
 namespace skiff::server {
 namespace {

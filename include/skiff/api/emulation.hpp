@@ -33,7 +33,8 @@ Result<void> check_gate(Release release, std::string_view name, bool enabled);
 
 // Changes release(), the schema tables and the feature gates, or fails as check_gate() does and
 // changes nothing. A server calls this before it creates its registry. Schema pointers from before
-// the call stay valid, but describe the earlier release and must not be used to validate or default.
+// the call stay valid, but describe the earlier release and must not be used to validate or
+// default.
 Result<void> emulate(const Emulation& emulation);
 
 // Whether `release` has a built-in resource.

@@ -4,8 +4,8 @@
 #include <unordered_map>
 
 #include "codec/unset_field.hpp"
-#include "skiff/api/schema.hpp"
 #include "skiff/api/emulation.hpp"
+#include "skiff/api/schema.hpp"
 
 namespace skiff::api {
 namespace {

@@ -5,8 +5,8 @@
 
 #include "crd/custom.hpp"
 #include "skiff/api/codec.hpp"
-#include "skiff/api/quantity.hpp"
 #include "skiff/api/emulation.hpp"
+#include "skiff/api/quantity.hpp"
 
 namespace skiff::api {
 namespace {
@@ -24,9 +24,7 @@ struct Tables {
   }
 };
 
-const Tables& tables() {
-  return per_release<Tables>();
-}
+const Tables& tables() { return per_release<Tables>(); }
 
 Value default_of(const Field& f) {
   if (f.default_json.empty()) return {};

@@ -7,12 +7,12 @@
 #include "skiff/api/editors/apps.hpp"
 #include "skiff/api/editors/autoscaling_v2.hpp"
 #include "skiff/api/editors/batch.hpp"
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/views/flowcontrol.hpp"
 #include "skiff/api/views/networking.hpp"
 #include "skiff/api/views/rbac.hpp"
 #include "skiff/api/views/resource.hpp"
 #include "skiff/base/text.hpp"
-#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::api {
 namespace {
@@ -157,6 +157,11 @@ void default_priority_level_spec(const Type& type, Value& spec) {
     default_field(type, spec, "exempt", Value::object());
 }
 
+void default_csi_driver_spec(const Type& type, Value& spec) {
+  if (feature_enabled("VolumeLimitScaling"))
+    default_field(type, spec, "preventPodSchedulingIfMissing", false);
+}
+
 template <class Request>
 void default_device_request(const Type& type, Value& request) {
   if (Request(request).allocation_mode() == resourcev1::DeviceAllocationMode::kExactCount)
@@ -178,6 +183,7 @@ constexpr TypeDefault kGroupDefaults[] = {
     {"io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.CustomResourceDefinitionSpec",
      default_crd_spec},
     {"io.k8s.api.flowcontrol.v1.PriorityLevelConfigurationSpec", default_priority_level_spec},
+    {"io.k8s.api.storage.v1.CSIDriverSpec", default_csi_driver_spec},
     {"io.k8s.api.resource.v1.ExactDeviceRequest",
      default_device_request<resourcev1::ExactDeviceRequest>},
     {"io.k8s.api.resource.v1.DeviceSubRequest",

@@ -6,8 +6,8 @@
 #include <array>
 #include <optional>
 
-#include "skiff/base/text.hpp"
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::api {
 namespace {
@@ -256,7 +256,8 @@ ErrorMessages network_errors(std::string_view s) {
 
 ErrorMessages legacy_network_errors(std::string_view s) {
   const auto network = parse_network(s);
-  if (network && !network->is_mapped_ipv4() && !feature_enabled("StrictIPCIDRValidation")) return {};
+  if (network && !network->is_mapped_ipv4() && !feature_enabled("StrictIPCIDRValidation"))
+    return {};
   return network_errors(s);
 }
 

@@ -6,8 +6,8 @@
 #include <charconv>
 #include <set>
 
-#include "skiff/api/views/core.hpp"
 #include "skiff/api/version.hpp"
+#include "skiff/api/views/core.hpp"
 
 namespace skiff::api::pod_security {
 namespace {
@@ -296,8 +296,8 @@ constexpr std::array<SafeSysctl, 14> kSafeSysctls{{{"kernel.shm_rmid_forced", 0}
                                                    {"net.ipv4.tcp_keepalive_probes", 29},
                                                    {"net.ipv4.tcp_rmem", 32},
                                                    {"net.ipv4.tcp_wmem", 32},
-{"net.ipv4.tcp_slow_start_after_idle", 37},
-{"net.ipv4.tcp_notsent_lowat", 37}}};
+                                                   {"net.ipv4.tcp_slow_start_after_idle", 37},
+                                                   {"net.ipv4.tcp_notsent_lowat", 37}}};
 
 void sysctls(PodSpec spec, int minor, Violations& found) {
   std::string bad;

@@ -69,7 +69,8 @@ std::string drop_reason(const FeatureUse& use) {
   const FeatureGate& row = known_gate(gate);
   if (row.support == Support::missing && row.stages[index_of(release())] == '+')
     return "skiff does not implement the feature " + gate;
-  if (selection().emulation.gates.contains(gate)) return "the feature gate " + gate + " is disabled";
+  if (selection().emulation.gates.contains(gate))
+    return "the feature gate " + gate + " is disabled";
   return "the feature gate " + gate + " is disabled in Kubernetes " + release().text();
 }
 
@@ -105,7 +106,8 @@ Result<GateSettings> parse_gate_settings(std::string_view text) {
     if (name.starts_with("kube:")) name.remove_prefix(5);
     const bool enabled = iequals(trim(setting), "true");
     if (!enabled && !iequals(trim(setting), "false"))
-      return bad_request("expected " + std::string(name) + "=true or " + std::string(name) + "=false");
+      return bad_request("expected " + std::string(name) + "=true or " + std::string(name) +
+                         "=false");
     out.insert_or_assign(std::string(name), enabled);
   }
   return out;

@@ -44,7 +44,9 @@ struct ServedPriorities {
 
 }  // namespace
 
-std::span<const GroupPriority> built_in_priorities() { return per_release<ServedPriorities>().rows; }
+std::span<const GroupPriority> built_in_priorities() {
+  return per_release<ServedPriorities>().rows;
+}
 
 const GroupPriority* built_in_priority(std::string_view group, std::string_view version) {
   for (const GroupPriority& p : built_in_priorities()) {

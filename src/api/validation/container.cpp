@@ -2,10 +2,10 @@
 #include <algorithm>
 #include <set>
 
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/base/step_limit.hpp"
 #include "validation/validation.hpp"
-#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::api {
 namespace {

@@ -3,8 +3,10 @@
 
 #include "crd/custom.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/apiextensions.hpp"
 #include "skiff/api/views/apiregistration.hpp"
+#include "skiff/api/views/storagemigration.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
 
@@ -233,7 +235,39 @@ void check_crd_status(const Subject& s) {
                      apiextensionsv1::CustomResourceDefinition(s.doc).status().accepted_names());
 }
 
+void check_migration(const Subject& s) {
+  const auto spec = storagemigrationv1::StorageVersionMigration(s.doc).spec();
+  check_required_text(s.errors, "spec.resource.resource", spec.resource().resource(),
+                      dns1035_label_errors);
+  if (const std::string& group = spec.resource().group(); !group.empty())
+    check_text(s.errors, "spec.resource.group", group, dns1123_subdomain_errors);
+  if (s.old) {
+    check_immutable(s.errors, "spec", spec.json(),
+                    storagemigrationv1::StorageVersionMigration(*s.old).spec().json());
+  }
+}
+
+void check_migration_status(const Subject& s) {
+  const auto status = storagemigrationv1::StorageVersionMigration(s.doc).status();
+  const auto old = storagemigrationv1::StorageVersionMigration(s.before()).status();
+  const std::string& version = status.resource_version();
+  if (!old.resource_version().empty() && version != old.resource_version())
+    s.errors.invalid("status.resourceVersion", version, std::string(kImmutable));
+  else if (version.starts_with('0') || version.find_first_not_of("0123456789") != std::string::npos)
+    s.errors.invalid("status.resourceVersion", version, "must be a positive integer");
+  validate_conditions(s.errors, "status.conditions", status.conditions());
+  const Value& conditions = status.conditions().json();
+  if (has_true_condition(status, "Succeeded") && has_true_condition(status, "Failed"))
+    s.errors.invalid("status.conditions", conditions, "Succeeded and Failed cannot both be true");
+  for (const std::string type : {"Succeeded", "Failed"}) {
+    if (has_true_condition(old, type) && !has_true_condition(status, type))
+      s.errors.invalid("status.conditions", conditions, type + " must stay true");
+  }
+}
+
 constexpr KindRule kExtensionRules[] = {
+    {"io.k8s.api.storagemigration.v1.StorageVersionMigration", check_migration},
+    {"io.k8s.api.storagemigration.v1.StorageVersionMigration", check_migration_status, true},
     {"io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.CustomResourceDefinition",
      check_crd},
     {"io.k8s.kube-aggregator.pkg.apis.apiregistration.v1.APIService", check_api_service},

@@ -7,12 +7,12 @@
 #include <set>
 
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/api/time_zone.hpp"
 #include "skiff/api/views/batch.hpp"
-#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::api {
 namespace {

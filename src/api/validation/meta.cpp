@@ -17,7 +17,9 @@ enum class NameRule : std::uint8_t { subdomain, label, service, path_segment };
 
 NameRule name_rule(const Resource& r) {
   if (r.group == "rbac.authorization.k8s.io") return NameRule::path_segment;
-  if (r.group == "certificates.k8s.io") return NameRule::path_segment;
+  if (r.is("certificates.k8s.io", "certificatesigningrequests") ||
+      r.is("certificates.k8s.io", "clustertrustbundles"))
+    return NameRule::path_segment;
   if (r.custom) return NameRule::subdomain;
   // Recorders name an Event after its object. Only events.k8s.io requires a subdomain.
   if (r.is("", "events") || r.is("policy", "poddisruptionbudgets")) return NameRule::path_segment;

@@ -2,8 +2,8 @@
 #include <map>
 #include <set>
 
-#include "validation/validation.hpp"
 #include "skiff/api/feature_gates.hpp"
+#include "validation/validation.hpp"
 
 namespace skiff::api {
 namespace {
@@ -48,7 +48,8 @@ void check_stay_terminated(FieldErrors& errors, std::string_view path,
 void check_placement_status(FieldErrors& errors, corev1::PodStatus status, corev1::Pod old) {
   if (!status.host_ips().empty() && status.host_ips()[0].ip() != status.host_ip())
     errors.invalid("status.hostIPs[0].ip", status.host_ips()[0].ip(), "must be equal to `hostIP`");
-  if (!old.spec().node_name().empty() && !status.nominated_node_name().empty() && feature_enabled("ClearingNominatedNodeNameAfterBinding") &&
+  if (!old.spec().node_name().empty() && !status.nominated_node_name().empty() &&
+      feature_enabled("ClearingNominatedNodeNameAfterBinding") &&
       status.nominated_node_name() != old.status().nominated_node_name())
     errors.forbidden("status.nominatedNodeName", "may not be set on a pod that is bound to a node");
 }

@@ -137,12 +137,14 @@ void check_capacity(FieldErrors& errors, const Path& path, resourcev1::DeviceCap
   (has_values ? check_valid_values : check_valid_range)(errors, child(here, field), capacity);
 }
 
+void check_device_taint(FieldErrors& errors, const Path& path, resourcev1::DeviceTaint taint) {
+  if (!taint.key().empty()) check_text(errors, child(path, "key"), taint.key(), label_key_errors);
+  check_text(errors, child(path, "value"), taint.value(), label_value_errors);
+}
+
 void check_taints(FieldErrors& errors, const Path& path, ListView<resourcev1::DeviceTaint> taints) {
   if (!check_max_items(errors, path, taints, kMaxTaints)) return;
-  for (const auto& [here, taint] : elements(path, taints)) {
-    if (!taint.key().empty()) check_text(errors, child(here, "key"), taint.key(), label_key_errors);
-    check_text(errors, child(here, "value"), taint.value(), label_value_errors);
-  }
+  for (const auto& [here, taint] : elements(path, taints)) check_device_taint(errors, here, taint);
 }
 
 // Returns the node selection fields that are set on `owner`, a ResourceSliceSpec or a Device.
@@ -279,7 +281,32 @@ void check_slice(const Subject& s) {
                   &resourcev1::CounterSet::name, check_counter_set);
 }
 
-constexpr KindRule kSliceRules[] = {{"io.k8s.api.resource.v1.ResourceSlice", check_slice}};
+void check_taint_rule(const Subject& s) {
+  const auto spec = resourcev1::DeviceTaintRule(s.doc).spec();
+  const auto selector = spec.device_selector();
+  if (selector.has_driver()) {
+    check_driver(s.errors, "spec.deviceSelector.driver", selector.driver());
+  }
+  if (selector.has_pool()) {
+    check_pool_name(s.errors, "spec.deviceSelector.pool", selector.pool());
+  }
+  if (selector.has_device())
+    check_text(s.errors, "spec.deviceSelector.device", selector.device(), dns1123_label_errors);
+  check_device_taint(s.errors, "spec.taint", spec.taint());
+}
+
+void check_taint_rule_status(const Subject& s) {
+  constexpr std::size_t kMaxRuleConditions = 8;
+  const auto conditions = resourcev1::DeviceTaintRule(s.doc).status().conditions();
+  check_max_items(s.errors, "status.conditions", conditions, kMaxRuleConditions);
+  validate_conditions(s.errors, "status.conditions", conditions);
+}
+
+constexpr KindRule kSliceRules[] = {
+    {"io.k8s.api.resource.v1.ResourceSlice", check_slice},
+    {"io.k8s.api.resource.v1.DeviceTaintRule", check_taint_rule},
+    {"io.k8s.api.resource.v1.DeviceTaintRule", check_taint_rule_status, true},
+};
 
 }  // namespace
 

@@ -8,9 +8,9 @@
 #include "crd/custom.hpp"
 #include "crd/rules.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/api/emulation.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/devices.hpp"
-#include "skiff/api/emulation.hpp"
 
 namespace skiff::api {
 namespace {

@@ -1,7 +1,9 @@
 // Validates pod volumes.
+#include <algorithm>
 #include <set>
 
 #include "skiff/api/quantity.hpp"
+#include "validation/certificate.hpp"
 #include "validation/validation.hpp"
 
 namespace skiff::api {
@@ -61,14 +63,59 @@ void validate_token(FieldErrors& errors, const Path& path,
   validate_file_path(errors, child(path, "path"), token.path());
 }
 
+void validate_trust_bundle(FieldErrors& errors, const Path& path,
+                           corev1::ClusterTrustBundleProjection bundle) {
+  if (bundle.has_name() && bundle.has_signer_name()) {
+    errors.invalid(path, bundle.json(), "only one of name and signerName may be set");
+  } else if (bundle.has_name()) {
+    const std::string& name = bundle.name();
+    std::string signer = name.find(':') == std::string::npos ? "" : name.substr(0, name.rfind(':'));
+    std::ranges::replace(signer, ':', '/');
+    add_errors(errors, child(path, "name"), name, trust_bundle_name_errors(name, signer));
+    if (bundle.has_label_selector())
+      invalid_field(errors, path, bundle, "labelSelector", "may not be set together with name");
+  } else if (bundle.has_signer_name()) {
+    check_signer_name(errors, child(path, "signerName"), bundle.signer_name());
+  } else {
+    errors.required(path, "name or signerName is required");
+  }
+  validate_file_path(errors, child(path, "path"), bundle.path());
+}
+
+// Returns the paths of its files.
+std::vector<std::string_view> validate_pod_certificate(FieldErrors& errors, const Path& path,
+                                                       corev1::PodCertificateProjection source) {
+  check_signer_name(errors, child(path, "signerName"), source.signer_name());
+  check_user_annotations(errors, child(path, "userAnnotations"), source.user_annotations());
+  check_one_of(errors, child(path, "keyType"), source.key_type(),
+               {"RSA3072", "RSA4096", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"});
+  if (source.has_max_expiration_seconds())
+    check_max_expiration(errors, child(path, "maxExpirationSeconds"),
+                         source.max_expiration_seconds(), source.signer_name());
+  std::vector<std::string_view> files;
+  const auto add_file = [&](std::string_view field, const std::string& file) {
+    if (file.empty()) return;
+    validate_file_path(errors, child(path, field), file);
+    files.emplace_back(file);
+  };
+  add_file("credentialBundlePath", source.credential_bundle_path());
+  add_file("keyPath", source.key_path());
+  add_file("certificateChainPath", source.certificate_chain_path());
+  if (files.empty())
+    errors.required(path, "credentialBundlePath, keyPath or certificateChainPath is required");
+  return files;
+}
+
 void validate_projected(FieldErrors& errors, const Path& path,
                         corev1::ProjectedVolumeSource projected) {
   validate_mode(errors, child(path, "defaultMode"), projected.default_mode());
   std::set<std::string_view> files;
+  const auto add_file = [&](std::string_view file) {
+    if (!file.empty() && !files.insert(file).second)
+      errors.invalid(path, file, "conflicting duplicate paths");
+  };
   const auto validate_projection = [&](const Path& here, auto projection) {
-    for (const auto item : projection.items())
-      if (!item.path().empty() && !files.insert(item.path()).second)
-        errors.invalid(path, item.path(), "conflicting duplicate paths");
+    for (const auto item : projection.items()) add_file(item.path());
     if constexpr (requires { projection.name(); }) {
       if (projection.name().empty()) errors.required(child(here, "name"));
     }
@@ -88,7 +135,13 @@ void validate_projected(FieldErrors& errors, const Path& path,
         validate_projection(here, source.downward_api());
       else if (is_field(m, source.service_account_token()))
         validate_token(errors, here, source.service_account_token());
+      else if (is_field(m, source.cluster_trust_bundle()))
+        validate_trust_bundle(errors, here, source.cluster_trust_bundle());
+      else if (is_field(m, source.pod_certificate()))
+        std::ranges::for_each(validate_pod_certificate(errors, here, source.pod_certificate()),
+                              add_file);
     }
+    add_file(source.cluster_trust_bundle().path());
   }
 }
 

@@ -1,12 +1,12 @@
 // API warnings (KEP-1693) for input that is valid but probably a mistake. kubectl prints them.
 #include <fmt/format.h>
 
+#include "skiff/api/version.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/batch.hpp"
 #include "skiff/api/views/networking.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
-#include "skiff/api/version.hpp"
 
 namespace skiff::api {
 namespace {
@@ -81,7 +81,8 @@ void warn_for_service(const Subject& s) {
     s.errors.warn(R"(spec.externalName is ignored when spec.type is not "ExternalName")");
   warn_about_annotation(s, "service.kubernetes.io/topology-aware-hints",
                         "service.kubernetes.io/topology-mode");
-  if (spec.traffic_distribution() == corev1::TrafficDistribution::kPreferClose && release() >= Release{35})
+  if (spec.traffic_distribution() == corev1::TrafficDistribution::kPreferClose &&
+      release() >= Release{35})
     s.errors.warn(R"(spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone")");
   if (has_external_ips && is_external_name)
     s.errors.warn(R"(spec.externalIPs is ignored when spec.type is "ExternalName")");

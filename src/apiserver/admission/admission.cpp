@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "admission/node_certificates.hpp"
+#include "admission/pod_certificates.hpp"
 #include "authz/resource_claim_status.hpp"
 #include "authz/volume_restore.hpp"
 #include "skiff/api/codec.hpp"
@@ -22,18 +23,6 @@ using api::certificatesv1::CertificateSigningRequest;
 using registry::AdmissionRequest;
 using registry::Plugin;
 
-// Signers may be allowed one by one or by domain ("example.com/*").
-bool may_use_signer(AccessChecks& checks, const User& user, std::string_view verb,
-                    const std::string& signer) {
-  Attributes a{.verb = std::string(verb),
-               .group = "certificates.k8s.io",
-               .resource = "signers",
-               .name = signer};
-  if (checks.allows(user, a)) return true;
-  a.name = signer.substr(0, signer.find('/')) + "/*";
-  return checks.allows(user, a);
-}
-
 // A PUT or PATCH that creates an object also requires the create permission.
 Result<void> admit_creation(AccessChecks& checks, const AdmissionRequest& request) {
   const registry::Target& target = *request.target;
@@ -52,7 +41,8 @@ Error reject(const AdmissionRequest& request, const std::string& reason) {
 }
 
 bool is_csr(const AdmissionRequest& request) {
-  return request.object && request.resource->group == "certificates.k8s.io";
+  return request.object &&
+         request.resource->is("certificates.k8s.io", "certificatesigningrequests");
 }
 
 // Checks the signature too, which validation cannot do without the pki module.
@@ -329,6 +319,8 @@ std::vector<registry::PluginEntry> ServerAdmission::plugins() {
       {Plugin::node_restriction, permission(restrict_node)},
       {Plugin::authorization,
        permission(std::bind_front(authorize_document, std::ref(authorizer_), std::cref(rules_)))},
+      {Plugin::authorization,
+       permission(std::bind_front(admit_pod_certificates, std::cref(*registry_.env().clock)))},
       {Plugin::owner_references_permission_enforcement,
        permission(std::bind_front(admit_owners, std::ref(registry_.catalog())))},
       {Plugin::certificate_approval, permission(admit_csr_approval)},

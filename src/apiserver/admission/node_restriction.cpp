@@ -6,6 +6,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/authentication.hpp"
+#include "skiff/api/views/certificates.hpp"
 #include "skiff/api/views/resource.hpp"
 #include "skiff/api/views/storage.hpp"
 #include "skiff/wellknown/local_path.hpp"
@@ -213,6 +214,43 @@ Result<void> admit_token(store::Store& store, AccessChecks& checks, const std::s
                           "grant the node the verb " + a.verb + " on the audience");
 }
 
+// A signer trusts the identity in the request, so all of it must be true of one of the node's pods.
+Result<void> admit_certificate_of_pod(store::Store& store, AccessChecks& checks,
+                                      const std::string& node, const AdmissionRequest& r) {
+  if (!r.object || r.old) return forbidden(r, "a node may only create PodCertificateRequests");
+  const auto spec = api::certificatesv1::PodCertificateRequest(*r.object).spec();
+  const auto find = [&](const std::string& key, const std::string& uid) -> api::ObjectPtr {
+    const auto item = store.get("/core/" + key);
+    api::ObjectPtr object = item ? registry::object_of(*item) : nullptr;
+    return object && object->uid() == uid ? object : nullptr;
+  };
+  const api::ObjectPtr object =
+      find("pods/" + r.target->ns + "/" + spec.pod_name(), spec.pod_uid());
+  const auto pod = object ? corev1::Pod(object->root()) : api::absent<corev1::Pod>();
+  if (spec.node_name() != node || !find("nodes/" + node, spec.node_uid()) ||
+      pod.spec().node_name() != node || pod.annotations().contains("kubernetes.io/config.mirror")) {
+    return forbidden(r,
+                     "a node may only request certificates for its own pods, and no mirror pods");
+  }
+  const std::string& account = spec.service_account_name();
+  if (account != pod.spec().service_account_name() ||
+      !find("serviceaccounts/" + r.target->ns + "/" + account, spec.service_account_uid())) {
+    return forbidden(r, "the ServiceAccount is not that of the pod");
+  }
+  for (const auto volume : pod.spec().volumes()) {
+    for (const auto source : volume.projected().sources()) {
+      if (source.pod_certificate().signer_name() == spec.signer_name()) return {};
+    }
+  }
+  Attributes a{.verb = "request-serviceaccounts-podcertificate-signer",
+               .resource = spec.signer_name(),
+               .ns = r.target->ns,
+               .name = account};
+  std::ranges::replace(a.resource, '/', ':');
+  if (checks.allows(*r.context->user, a)) return {};
+  return forbidden(r, "the pod has no podCertificate volume for the signer " + spec.signer_name());
+}
+
 void add(std::vector<std::string>& out, std::string_view kind, const std::string& ns,
          const std::string& name) {
   if (name.empty()) return;
@@ -282,6 +320,9 @@ Result<void> NodeAuthorizer::check_write(store::Store& store, AccessChecks& chec
   if (kind.group.empty() && kind.plural.starts_with("persistentvolume")) return admit_storage(r);
   if (kind.group.empty() && r.target->subresource == "token") {
     return admit_token(store, checks, node, r);
+  }
+  if (kind.is("certificates.k8s.io", "podcertificaterequests")) {
+    return admit_certificate_of_pod(store, checks, node, r);
   }
   if (!r.object) return {};
   const Value& object = *r.object;

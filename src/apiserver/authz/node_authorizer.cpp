@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/views/certificates.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/api/views/resource.hpp"
 #include "skiff/api/views/storage.hpp"
@@ -186,6 +187,13 @@ bool NodeAuthorizer::is_related(const std::string& node, const Attributes& a) {
     const api::ObjectPtr attachment = find_object(store_, a.group, kind, "", a.name);
     return attachment && is_read(a) &&
            api::storagev1::VolumeAttachment(attachment->root()).spec().node_name() == node;
+  }
+  if (a.group == "certificates.k8s.io" && kind == "podcertificaterequests") {
+    if (a.verb != "get") return a.verb == "create" || a.node_name == node;
+    // A request that does not exist is allowed, so that the response is NotFound.
+    const api::ObjectPtr request = find_object(store_, a.group, kind, a.ns, a.name);
+    return !request ||
+           api::certificatesv1::PodCertificateRequest(request->root()).spec().node_name() == node;
   }
   if (a.group == "resource.k8s.io") {
     if (kind == "resourceclaims") return is_read(a) && uses(node, kind, a.ns, a.name);

@@ -3,8 +3,8 @@
 #include <algorithm>
 
 #include "skiff/api/codec.hpp"
-#include "skiff/api/views/resource.hpp"
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/api/views/resource.hpp"
 
 namespace skiff::apiserver {
 namespace {

@@ -2,8 +2,8 @@
 
 #include "filters/authorization.hpp"
 
-#include "skiff/base/text.hpp"
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -112,7 +112,8 @@ Result<UserPtr> impersonate(const Context& c, AccessChecks& checks) {
                  "requested a group, uid or extra to impersonate without a user"};
   }
   SKIFF_TRY(const std::vector<Attributes> grants, required_permissions(*user));
-  if (api::feature_enabled("ConstrainedImpersonation") && allowed_for_request(checks, *real, *user, grants, attributes_of(c))) {
+  if (api::feature_enabled("ConstrainedImpersonation") &&
+      allowed_for_request(checks, *real, *user, grants, attributes_of(c))) {
     if (user->name.starts_with(kNode)) user->groups = {"system:nodes"};
   } else {
     for (const Attributes& a : grants) {

@@ -1,6 +1,6 @@
 #include "openapi/schema.hpp"
-#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/emulation.hpp"
+#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::apiserver::openapi {
 namespace {

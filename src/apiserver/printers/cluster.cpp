@@ -10,7 +10,9 @@
 #include "skiff/api/views/flowcontrol.hpp"
 #include "skiff/api/views/node.hpp"
 #include "skiff/api/views/rbac.hpp"
+#include "skiff/api/views/resource.hpp"
 #include "skiff/api/views/scheduling.hpp"
+#include "skiff/api/views/storagemigration.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::apiserver::print {
@@ -172,6 +174,36 @@ Cells signing_request(const Value& o, WallTime now) {
           : "";
   return row(name(o), age(o, now), or_none(spec.signer_name()), spec.username(), or_none(duration),
              csr_condition(request.status()));
+}
+
+Cells trust_bundle(const Value& o, WallTime) {
+  return row(name(o), or_none(api::certificatesv1::ClusterTrustBundle(o).spec().signer_name()));
+}
+
+Cells pod_certificate_request(const Value& o, WallTime) {
+  const api::certificatesv1::PodCertificateRequest request(o);
+  const auto spec = request.spec();
+  return row(name(o), spec.pod_name(), spec.service_account_name(), spec.node_name(),
+             spec.signer_name(), text_or(request.status().conditions()[0].type(), "Pending"),
+             labels(spec.unverified_user_annotations()));
+}
+
+Cells device_taint_rule(const Value& o, WallTime now) {
+  const auto taint = api::resourcev1::DeviceTaintRule(o).spec().taint();
+  const auto added = parse_time(taint.time_added());
+  return row(name(o), taint.key(), taint.value(), taint.effect().str(),
+             added ? api::human_duration(now - *added) : std::string(kUnknown), age(o, now));
+}
+
+Cells storage_migration(const Value& o, WallTime) {
+  const api::storagemigrationv1::StorageVersionMigration migration(o);
+  const auto resource = migration.spec().resource();
+  std::string state = "Unknown";
+  for (const char* type : {"Running", "Succeeded", "Failed"}) {
+    if (api::has_true_condition(migration.status(), type)) state = type;
+  }
+  return row(name(o),
+             resource.resource() + (resource.group().empty() ? "" : "." + resource.group()), state);
 }
 
 // This and the next two are also for the mutating kinds.

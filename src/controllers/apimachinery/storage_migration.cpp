@@ -4,15 +4,22 @@
 #include "live_read.hpp"
 #include "skiff/api/editors/apiextensions.hpp"
 #include "skiff/api/editors/common.hpp"
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/schema.hpp"
 
 namespace skiff::controllers {
 namespace {
 
 constexpr std::int64_t kMigrationPageSize = 200;
-const Ref kMigrations{"storagemigration.k8s.io", "v1beta1", "storageversionmigrations", "", "", ""};
 
-// The kind is defined by a CRD, so it has no generated view.
+bool is_migration_built_in() { return api::feature_enabled("StorageVersionMigrator"); }
+
+Ref migrations_ref() {
+  const char* version = is_migration_built_in() ? "v1" : "v1beta1";
+  return {"storagemigration.k8s.io", version, "storageversionmigrations", "", "", ""};
+}
+
+// Before 1.37, the kind is defined by a CRD.
 struct Migration : api::commonv1::Object {
   using Object::Object;
   api::GroupResource resource() const {
@@ -36,17 +43,16 @@ class MigrationController final : public LoopController {
       : LoopController(context),
         definitions_(resource<Crd>()),
         informers_(context.env, *context.client),
-        migrations_(*context.client, informers_.get(kMigrations)) {}
+        migrations_(*context.client, informers_.get(migrations_ref())) {}
 
   std::string_view name() const override { return "storage-version-migrator"; }
 
   void start(TaskGroup& group) override {
+    if (is_migration_built_in()) return start_once(group);
     definitions_.add_handler([this, &group](const auto&, const auto& current) {
-      const bool served = current->name() == kMigrations.resource + "." + kMigrations.group &&
-                          custom_resource(*current);
-      if (!served || std::exchange(started_, true)) return;
-      client::run_reconciler(context_.env, group, *this, informers_);
-      informers_.start(group);
+      const Ref& kind = migrations_.ref();
+      if (current->name() == kind.resource + "." + kind.group && custom_resource(*current))
+        start_once(group);
     });
   }
 
@@ -59,6 +65,11 @@ class MigrationController final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
+  void start_once(TaskGroup& group) {
+    if (std::exchange(started_, true)) return;
+    client::run_reconciler(context_.env, group, *this, informers_);
+    informers_.start(group);
+  }
   Task<Result<void>> migrate(api::GroupResource target);
   Task<Result<void>> rewrite_all(Ref all);
 

@@ -3,8 +3,8 @@
 
 #include "apps/replica_set.hpp"
 #include "burst.hpp"
-#include "skiff/base/text.hpp"
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::controllers {
 namespace {
@@ -166,7 +166,8 @@ Document<appsv1::ReplicaSetStatus> replica_status(appsv1::ReplicaSet set,
       .set_fully_labeled_replicas(omit_empty(counts.fully_labeled))
       .set_ready_replicas(omit_empty(counts.ready))
       .set_available_replicas(omit_empty(counts.available));
-  if (with_terminating && api::feature_enabled("DeploymentReplicaSetTerminatingReplicas")) edit.set_terminating_replicas(counts.terminating);
+  if (with_terminating && api::feature_enabled("DeploymentReplicaSetTerminatingReplicas"))
+    edit.set_terminating_replicas(counts.terminating);
   if (set.generation() > status->observed_generation()) {
     edit.set_observed_generation(set.generation());
   }

@@ -3,6 +3,7 @@
 
 #include "autoscaling/hpa_replica_calculator.hpp"
 #include "pod_index.hpp"
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/selector.hpp"
 
 namespace skiff::controllers {
@@ -309,6 +310,10 @@ Task<Result<Outcome>> HpaController::reconcile(NamespacedName key) {
     event(*state.autoscaler, "Warning", "FailedGetScale", reason);
     report(state, "AbleToScale", false, "FailedGetScale",
            "the HPA controller was unable to get the target's current scale: " + reason);
+  }
+  if (api::feature_enabled("HPAGeneration")) {
+    for (const auto condition : state.status.edit().conditions().items())
+      condition.set_observed_generation(state.autoscaler->generation());
   }
   SKIFF_CO_CHECK(
       co_await autoscalers_.store_status(state.autoscaler, std::move(state.status), &outcome));

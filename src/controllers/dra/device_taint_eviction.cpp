@@ -4,6 +4,8 @@
 
 #include "dra/resource_claim.hpp"
 #include "node/taint_eviction.hpp"
+#include "skiff/api/feature_gates.hpp"
+#include "skiff/api/helpers/device_taints.hpp"
 #include "skiff/api/helpers/scheduling.hpp"
 
 namespace skiff::controllers {
@@ -12,6 +14,7 @@ namespace {
 using resourcev1::DeviceRequestAllocationResult;
 using resourcev1::DeviceTaint;
 using resourcev1::DeviceTaintEffect;
+using resourcev1::DeviceTaintRule;
 using resourcev1::ResourceSlice;
 
 constexpr const char* kByPool = "driver and pool";
@@ -57,6 +60,18 @@ std::optional<WallTime> eviction_time(DeviceRequestAllocationResult device, Devi
   return time_of(taint.time_added()).value_or(WallTime{}) + clamped_seconds(seconds.value_or(0));
 }
 
+bool selects(DeviceTaintRule rule, DeviceRequestAllocationResult device) {
+  return api::selects_device(rule, device.driver(), device.pool(), device.device());
+}
+
+// Whether `taint` on the devices that `rule` selects evicts the users of the claim, now or later.
+bool evicts_users(DeviceTaintRule rule, DeviceTaint taint, ResourceClaim claim) {
+  return std::ranges::any_of(claim.status().allocation().devices().results(), [&](auto device) {
+    return selects(rule, device) && eviction_time(device, taint).has_value();
+  });
+}
+
+// A key is that of a pod, or, without a namespace, that of a DeviceTaintRule.
 class DeviceTaintEviction final : public LoopController {
  public:
   explicit DeviceTaintEviction(Context context)
@@ -66,6 +81,7 @@ class DeviceTaintEviction final : public LoopController {
         slices_(resource<ResourceSlice>()) {
     claims_.add_index(kByPool, pools_of);
     slices_.add_index(kByPool, [](ResourceSlice slice) { return std::vector{pool_key(slice)}; });
+    if (api::feature_enabled("DRADeviceTaintRules")) rules_ = resource<DeviceTaintRule>();
   }
 
   std::string_view name() const override { return "device-taint-eviction"; }
@@ -86,11 +102,49 @@ class DeviceTaintEviction final : public LoopController {
           previous->spec().node_name().empty() && !current->spec().node_name().empty();
       if (newly_bound && !current->spec().resource_claims().empty()) queue.add(current->key());
     });
+    if (rules_) watch_rules(queue);
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
+  void watch_rules(WorkQueue& queue) {
+    rules_->add_handler([this, &queue](const auto& previous, const auto& current) {
+      if (current) queue.add(current->key());
+      if (previous->spec() == current->spec()) return;
+      for (const auto& claim : claims_.all()) {
+        if (evicts_users(*previous, previous->spec().taint(), *claim) ||
+            evicts_users(*current, current->spec().taint(), *claim))
+          add_pods(queue, *claim);
+      }
+    });
+    // A deleted pod's reservation is removed from its claims.
+    claims_.add_handler([this, &queue](const auto& previous, const auto& current) {
+      for (const auto& rule : rules_->all()) {
+        const DeviceTaint taint = rule->spec().taint();
+        if (evicts_users(*rule, taint, *previous) || evicts_users(*rule, taint, *current))
+          queue.add(rule->key());
+      }
+    });
+  }
+
+  // The number of pods that the rule evicts, or would evict with the effect NoExecute.
+  std::size_t count_affected_pods(DeviceTaintRule rule) const {
+    Document taint(rule.spec().taint());
+    taint.edit().set_effect(DeviceTaintEffect::kNoExecute);
+    std::set<std::string> uids;
+    for (const auto& claim : claims_.all()) {
+      if (!evicts_users(rule, *taint, *claim)) continue;
+      for (const auto consumer : claim->status().reserved_for()) {
+        const auto pod = pods_.get(claim->ns(), consumer.name());
+        if (pod->uid() == consumer.uid() && !api::is_pod_terminal(*pod)) uids.insert(pod->uid());
+      }
+    }
+    return uids.size();
+  }
+
+  Task<Result<Outcome>> report_progress(NamespacedName key);
+
   static void add_pods(WorkQueue& queue, ResourceClaim claim) {
     for (const auto consumer : claim.status().reserved_for()) {
       if (consumer.resource() == "pods") queue.add({claim.ns(), consumer.name()});
@@ -119,6 +173,12 @@ class DeviceTaintEviction final : public LoopController {
         const auto when = eviction_time(device, taint);
         if (when) first = std::min(first.value_or(*when), *when);
       }
+      if (!rules_) continue;
+      for (const auto& rule : rules_->all()) {
+        if (!selects(*rule, device)) continue;
+        const auto when = eviction_time(device, rule->spec().taint());
+        if (when) first = std::min(first.value_or(*when), *when);
+      }
     }
     return first;
   }
@@ -139,10 +199,46 @@ class DeviceTaintEviction final : public LoopController {
   CachedResource<corev1::Pod> pods_;
   CachedResource<ResourceClaim> claims_;
   CachedResource<ResourceSlice> slices_;
-  std::set<NamespacedName> waiting_;  // pods with a scheduled eviction
+  std::optional<CachedResource<DeviceTaintRule>> rules_;  // unset in releases without them
+  std::set<NamespacedName> waiting_;                      // pods with a scheduled eviction
 };
 
+Task<Result<Outcome>> DeviceTaintEviction::report_progress(NamespacedName key) {
+  constexpr std::string_view kType = "EvictionInProgress";
+  Outcome outcome;
+  const auto rule = rules_->get(key);
+  if (!rule) co_return outcome;
+  const auto before = api::find_condition(rule->status(), kType);
+  const bool is_current = before.is_set() && before.observed_generation() == rule->generation();
+  const DeviceTaintEffect effect = rule->spec().taint().effect();
+  const bool evicts = effect == DeviceTaintEffect::kNoExecute;
+  if (is_current && !evicts) co_return outcome;  // a preview is made only once
+  const std::size_t pods = count_affected_pods(*rule);
+  std::string reason = "OtherEffect", message = "Only the effect NoExecute evicts pods.";
+  if (evicts) {
+    const bool has_started = is_current && before.reason() != "NotStarted";
+    reason = pods > 0 ? "PodsPendingEviction" : has_started ? "Completed" : "NotStarted";
+    message = "Pods that are still to be evicted: " + std::to_string(pods) + ".";
+  } else if (effect == DeviceTaintEffect::kNone) {
+    reason = "NoEffect";
+    message = "Pods that the effect NoExecute would have evicted when this rule last changed: " +
+              std::to_string(pods) + ".";
+  }
+  Document status(rule->status());
+  set_condition(status.edit(), {kType, evicts && pods > 0 ? "True" : "False", reason, message},
+                now());
+  for (const auto condition : status.edit().conditions().items()) {
+    if (condition.view().type() == kType) condition.set_observed_generation(rule->generation());
+  }
+  SKIFF_CO_CHECK(co_await rules_->store_status(rule, std::move(status), &outcome));
+  co_return outcome;
+}
+
 Task<Result<Outcome>> DeviceTaintEviction::reconcile(NamespacedName key) {
+  if (key.ns.empty()) {
+    auto reporting = report_progress(key);
+    co_return co_await std::move(reporting);
+  }
   Outcome outcome;
   const auto pod = pods_.get(key);
   if (!pod || pod->deleting() || api::is_pod_terminal(*pod)) {

@@ -3,6 +3,7 @@
 
 #include "apimachinery/policy_types.hpp"
 #include "apimachinery/storage_migration.hpp"
+#include "auth/pod_certificates.hpp"
 #include "auth/service_account_token.hpp"
 #include "dra/device_taint_eviction.hpp"
 #include "dra/resource_claim.hpp"
@@ -31,6 +32,8 @@ constexpr BuiltinController kControllers[] = {
     {"cluster-dns", "cluster-dns-controller", make_cluster_dns},
     {"clusterrole-aggregation", "clusterrole-aggregation-controller",
      make_cluster_role_aggregation},
+    {"clustertrustbundle-publisher", "kube-apiserver-serving-clustertrustbundle-publisher",
+     make_trust_bundle_publisher},
     {"cronjob", "cronjob-controller", make_cron_job},
     {"csrapproving", "certificate-controller", make_certificate_approver},
     {"csrcleaner", "certificate-controller", make_certificate_cleaner},
@@ -57,6 +60,7 @@ constexpr BuiltinController kControllers[] = {
     {"persistentvolumeclaim-protection", "pvc-protection-controller", make_claim_protection},
     {"persistentvolume-binder", "persistent-volume-binder", make_claim_binder},
     {"persistentvolume-lifecycle", "persistent-volume-binder", make_persistent_volume_controller},
+    {"podcertificaterequest-cleaner", "podcertificaterequestcleaner", make_pod_certificate_cleaner},
     {"podgc", "pod-garbage-collector", make_pod_gc},
     {"replicaset", "replicaset-controller", make_replica_set},
     {"replicationcontroller", "replication-controller", make_replication_controller},

@@ -1,6 +1,9 @@
 // Storage object in use protection: a PVC used by a pod, a bound PV, and a VolumeAttributesClass
 // used by either are not removed while in use. The API adds a finalizer on creation, and these
 // controllers remove it.
+#include "objects.hpp"
+#include "skiff/api/feature_gates.hpp"
+#include "skiff/api/helpers/pod.hpp"
 #include "storage/ephemeral_volume.hpp"
 #include "storage/volume_plan.hpp"
 
@@ -45,6 +48,9 @@ class ProtectionController : public LoopController {
     co_return outcome;
   }
 
+ protected:
+  const CachedResource<T>& objects() const { return objects_; }
+
  private:
   virtual bool in_use(T object) const = 0;
   bool awaits_finalizer(T object) const {
@@ -72,14 +78,46 @@ class PvcProtection final : public ProtectionController<Pvc> {
       if (current && current->uid() == previous->uid() && !is_shut_down(*current)) return;
       for (const std::string& claim : pvc_names(*previous)) queue.add({previous->ns(), claim});
     });
+    if (!reports_use_) return;
+    objects().add_handler([&queue](const auto&, const auto& current) {
+      if (current) queue.add(current->key());
+    });
+    pods_.add_handler([&queue](const auto& previous, const auto& current) {
+      if (!current ||
+          (previous && api::is_pod_terminal(*previous) == api::is_pod_terminal(*current)))
+        return;
+      for (const std::string& claim : pvc_names(*current)) queue.add({current->ns(), claim});
+    });
+  }
+
+  // KEP-5541: the condition Unused says since when no pod has referred to a bound PVC.
+  Task<Result<Outcome>> reconcile(NamespacedName key) override {
+    const Ptr<Pvc> claim = objects().get(key);
+    if (!reports_use_ || claim->deleting() || !is_bound(*claim)) {
+      auto protecting = ProtectionController::reconcile(key);
+      co_return co_await std::move(protecting);
+    }
+    const bool used =
+        std::ranges::any_of(pods_.by_index(kPodsByClaim, key.to_string()),
+                            [](const auto& pod) { return !api::is_pod_terminal(*pod); });
+    Document status(claim->status());
+    set_condition(status.edit(),
+                  {"Unused", used ? "False" : "True", used ? "PodUsingPVC" : "NoPodsUsingPVC",
+                   used ? "A pod refers to this PVC" : "No pod refers to this PVC"},
+                  now());
+    Outcome outcome;
+    SKIFF_CO_CHECK(co_await objects().store_status(claim, std::move(status), &outcome));
+    co_return outcome;
   }
 
  private:
+  static bool is_bound(Pvc claim) { return claim.status().phase() == "Bound"; }
   bool in_use(Pvc claim) const override {
     return std::ranges::any_of(pods_.by_index(kPodsByClaim, claim.key().to_string()),
                                [&](const auto& pod) { return uses(*pod, claim); });
   }
 
+  const bool reports_use_ = api::feature_enabled("PersistentVolumeClaimUnusedSinceTime");
   CachedResource<corev1::Pod> pods_;
 };
 

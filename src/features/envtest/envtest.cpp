@@ -227,12 +227,14 @@ int envtest_main(std::vector<std::string> args) {
         "usage: export KUBEBUILDER_ASSETS=$(skiff envtest [FLAGS])\n\n"
         "Lets tests that use controller-runtime's envtest start skiff instead of etcd and\n"
         "kube-apiserver. Creates symlinks in DIRECTORY (skiff envtest DIRECTORY), by default in\n"
-        "~/.cache/skiff/envtest.\n\nFlags:\n%s", flags.help().c_str());
+        "~/.cache/skiff/envtest.\n\nFlags:\n%s",
+        flags.help().c_str());
     return help ? 0 : 1;
   }
   if (!version.empty()) {
     const auto release = api::parse_release(version);
-    if (!release) return fail_program("skiff envtest", "--emulated-version: " + release.error().message);
+    if (!release)
+      return fail_program("skiff envtest", "--emulated-version: " + release.error().message);
     version = release->text();
   }
   fs::path directory;
@@ -256,7 +258,9 @@ int envtest_main(std::vector<std::string> args) {
   }
   if (version.empty()) {
     fs::remove(directory / kReleaseFile, ec);
-  } else if (const auto written = files::write_public((directory / kReleaseFile).string(), version + "\n"); !written) {
+  } else if (const auto written =
+                 files::write_public((directory / kReleaseFile).string(), version + "\n");
+             !written) {
     return fail_program("skiff envtest", written.error().message);
   }
   std::printf("%s\n", directory.c_str());

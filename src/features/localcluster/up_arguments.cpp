@@ -9,6 +9,7 @@
 #include "node_size.hpp"
 #include "operations.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/api/version.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/flags.hpp"
@@ -16,7 +17,6 @@
 #include "skiff/linux/netlink.hpp"
 #include "skiff/localcluster/namespace_init.hpp"
 #include "translation.hpp"
-#include "skiff/api/version.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -94,8 +94,9 @@ Result<void> resolve_paths(UpArguments& a, const cli::Flags& flags,
   }
   if (!a.kubeconfig.empty()) a.kubeconfig = absolute(a.kubeconfig);
   for (const cli::Flags::Setting& flag : flags.settings()) {
-    const bool shortcut =
-        flag.name == "sim-nodes" || flag.name == "registries" || flag.name == "manifests" || flag.name == "emulated-version" || flag.name == "feature-gates";
+    const bool shortcut = flag.name == "sim-nodes" || flag.name == "registries" ||
+                          flag.name == "manifests" || flag.name == "emulated-version" ||
+                          flag.name == "feature-gates";
     if (a.given.insert(flag.name).second && shortcut) {
       server_args.push_back("--" + flag.name + "=" + flag.value);
     }

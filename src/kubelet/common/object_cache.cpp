@@ -12,7 +12,7 @@ struct ObjectCache::Watched {
 
   static client::ListOptions by_name(const std::string& name) {
     client::ListOptions options;
-    options.field_selector = "metadata.name=" + name;
+    if (!name.empty()) options.field_selector = "metadata.name=" + name;
     return options;
   }
 
@@ -80,6 +80,12 @@ Task<Result<api::ObjectPtr>> ObjectCache::get(client::Ref ref) {
   if (api::ObjectPtr object = watched->informer.get(watched->key)) co_return object;
   const std::string kind = ref.resource == "secrets" ? "secret" : "configmap";
   co_return Error{Code::not_found, kind + " \"" + ref.name + "\" not found"};
+}
+
+Task<std::vector<api::ObjectPtr>> ObjectCache::list(client::Ref ref) {
+  const std::shared_ptr<Watched> watched = watched_.at(key_of(ref));
+  co_await watched->informer.wait_synced();
+  co_return watched->informer.in_namespace("");
 }
 
 Task<void> ObjectCache::stop() {

@@ -19,13 +19,16 @@ class ObjectCache {
   // Called with the user's id when an object it holds has changed.
   void on_change(std::function<void(const std::string& user)> callback);
 
-  // Declares that `user` (a pod's uid) uses this object; the first use starts the watch.
+  // Declares that `user` (a pod's uid) uses this object; the first use starts the watch. A
+  // reference without a name stands for all objects of a cluster-scoped resource.
   void use(const std::string& user, const client::Ref& ref);
   // Ends all uses of `user`.
   void release(const std::string& user);
 
   // Waits until the object's state is known. not_found when it does not exist.
   Task<Result<api::ObjectPtr>> get(client::Ref ref);
+  // The same for a reference without a name, which must be in use.
+  Task<std::vector<api::ObjectPtr>> list(client::Ref ref);
 
   Task<void> stop();
 

@@ -11,12 +11,12 @@
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/quantity.hpp"
+#include "skiff/api/version.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/cgroup.hpp"
 #include "skiff/linux/kernel.hpp"
 #include "skiff/wellknown/forwarded_ports.hpp"
-#include "skiff/api/version.hpp"
 
 namespace skiff::kubelet {
 namespace {

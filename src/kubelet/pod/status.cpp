@@ -2,11 +2,11 @@
 
 #include "common/recursive_read_only.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/base/clock.hpp"
-#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -121,7 +121,8 @@ void set_container_status(api::Editor<corev1::ContainerStatus> out, corev1::Pod 
   if (!ephemeral) out.set_started(running && (health == nullptr || health->started));
   if (running && s->user_known) set_user(out, *s);
   set_resources(out, container, running, in);
-  if (const auto devices = in.device_health.find(name); devices != in.device_health.end() && api::feature_enabled("ResourceHealthStatus")) {
+  if (const auto devices = in.device_health.find(name);
+      devices != in.device_health.end() && api::feature_enabled("ResourceHealthStatus")) {
     out.set_allocated_resources_status(devices->second);
   }
   set_volume_mounts(out, container);

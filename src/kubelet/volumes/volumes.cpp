@@ -12,6 +12,7 @@
 
 #include "common/pod.hpp"
 #include "common/token.hpp"
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/views/authentication.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/file_tree.hpp"
@@ -274,7 +275,7 @@ Task<Result<void>> VolumeManager::set_up_from_api(PodPtr pod, corev1::Volume vol
   if (type == VolumeType::projected) {
     const auto projections = volume.projected().sources();
     for (const corev1::VolumeProjection projection : projections) {
-      SKIFF_CO_CHECK(co_await add_projection(pod, projection, sources, &content));
+      SKIFF_CO_CHECK(co_await add_projection(pod, volume, projection, sources, &content));
     }
   } else if (type == VolumeType::downward_api) {
     SKIFF_CO_CHECK(add_downward(*pod, volume.downward_api().items(), *sources, content));
@@ -322,7 +323,8 @@ runtime::StateUsage VolumeManager::state_usage(corev1::Pod pod, const std::strin
   return usage;
 }
 
-Task<Result<void>> VolumeManager::add_projection(PodPtr pod, corev1::VolumeProjection source,
+Task<Result<void>> VolumeManager::add_projection(PodPtr pod, corev1::Volume volume,
+                                                 corev1::VolumeProjection source,
                                                  const EnvironmentSources* sources,
                                                  Content* content) {
   if (source.has_config_map() || source.has_secret()) {
@@ -338,6 +340,15 @@ Task<Result<void>> VolumeManager::add_projection(PodPtr pod, corev1::VolumeProje
   }
   if (source.has_service_account_token()) {
     co_return co_await add_token(pod, source.service_account_token(), content);
+  }
+  // Before these were enabled by default, a cluster serves them in another API version, if at all.
+  if (source.has_pod_certificate() && api::feature_enabled("PodCertificateRequest")) {
+    co_return co_await add_certificate(pod, volume, source.pod_certificate(), content);
+  }
+  if (source.has_cluster_trust_bundle() && api::feature_enabled("ClusterTrustBundleProjection")) {
+    const auto bundle = source.cluster_trust_bundle();
+    SKIFF_CO_TRY(const std::string pem, co_await read_trust_bundles(&objects_, pod, bundle));
+    co_return content->add(bundle.path(), token_file(*pod, pem, content->default_mode));
   }
   const std::string field = source_field_name(source);
   if (field.empty()) co_return Result<void>();
@@ -441,6 +452,20 @@ Task<Result<void>> VolumeManager::add_token(PodPtr pod,
   co_return content->add(path, token_file(*pod, token.token, content->default_mode));
 }
 
+Task<Result<void>> VolumeManager::add_certificate(PodPtr pod, corev1::Volume volume,
+                                                  corev1::PodCertificateProjection source,
+                                                  Content* content) {
+  auto getting = certificates_.get(pod, volume.name(), source);
+  SKIFF_CO_TRY(const pki::KeyPair pair, co_await std::move(getting));
+  const auto add = [&](const std::string& path, const std::string& text) {
+    return path.empty() ? Result<void>()
+                        : content->add(path, token_file(*pod, text, content->default_mode));
+  };
+  SKIFF_CO_CHECK(add(source.credential_bundle_path(), pair.key_pem + pair.certificate_pem));
+  SKIFF_CO_CHECK(add(source.key_path(), pair.key_pem));
+  co_return add(source.certificate_chain_path(), pair.certificate_pem);
+}
+
 Error VolumeManager::unsupported_source(api::View source) {
   return invalid("volumes of the type " + source_field_name(source) +
                  " have no built-in support; install a CSI driver for them");
@@ -480,6 +505,7 @@ Task<Result<std::string>> VolumeManager::read_file(PodPtr pod, std::string volum
 
 TimePoint VolumeManager::next_renewal(const std::string& uid) const {
   TimePoint soonest = csi_ != nullptr ? csi_->next_renewal(uid) : TimePoint::max();
+  soonest = std::min(soonest, certificates_.next_check(uid));
   const auto it = tokens_.find(uid);
   if (it == tokens_.end()) return soonest;
   for (const auto& [key, token] : it->second) soonest = std::min(soonest, token.renew_at);
@@ -496,6 +522,7 @@ bool VolumeManager::clock_jumped(const std::string& uid) const {
 
 void VolumeManager::forget(const std::string& uid) {
   tokens_.erase(uid);
+  certificates_.forget(uid);
   image_paths_.erase(uid);
   claim_paths_.erase(uid);
   set_up_counts_.erase(uid);

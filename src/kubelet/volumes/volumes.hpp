@@ -30,6 +30,7 @@
 #include "skiff/runtime/state_space.hpp"
 #include "spec/environment.hpp"
 #include "volumes/nfs_volume.hpp"
+#include "volumes/pod_certificates.hpp"
 
 namespace skiff::kubelet {
 
@@ -105,7 +106,8 @@ class VolumeManager {
   Task<UsageByPod> usage(std::vector<PodPtr> pods);
   std::string pod_directory(const std::string& uid) const { return root_ + "/pods/" + uid; }
 
-  // When set_up() must next renew a token or republish a CSI volume; TimePoint::max() for never.
+  // When set_up() must next renew a token or a certificate, or republish a CSI volume;
+  // TimePoint::max() for never.
   TimePoint next_renewal(const std::string& uid) const;
   // Returns true if the wall clock has jumped since one of the pod's tokens was requested, as after
   // a suspend. The token may be invalid although next_renewal() is still ahead; set_up() renews it.
@@ -159,7 +161,8 @@ class VolumeManager {
   runtime::StateUsage state_usage(corev1::Pod pod, const std::string& volume) const;
   Task<Result<void>> set_up_from_api(PodPtr pod, corev1::Volume volume,
                                      const EnvironmentSources* sources, Budget* budget);
-  Task<Result<void>> add_projection(PodPtr pod, corev1::VolumeProjection source,
+  Task<Result<void>> add_projection(PodPtr pod, corev1::Volume volume,
+                                    corev1::VolumeProjection source,
                                     const EnvironmentSources* sources, Content* content);
   Task<Result<void>> add_object(PodPtr pod, ObjectSource source, Content* content);
   static Result<void> add_downward(corev1::Pod pod,
@@ -167,9 +170,12 @@ class VolumeManager {
                                    const EnvironmentSources& sources, Content& content);
   Task<Result<void>> add_token(PodPtr pod, corev1::ServiceAccountTokenProjection source,
                                Content* content);
+  Task<Result<void>> add_certificate(PodPtr pod, corev1::Volume volume,
+                                     corev1::PodCertificateProjection source, Content* content);
 
   Env env_;
   client::Client& client_;
+  PodCertificates certificates_{env_, client_};
   ObjectCache& objects_;
   std::string root_;
   std::string memory_;

@@ -8,10 +8,10 @@
 #include "core/errors.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/meta.hpp"
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/selector.hpp"
-#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::registry::admission {
 namespace {

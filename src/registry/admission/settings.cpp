@@ -62,8 +62,8 @@ constexpr std::array<PluginInfo, static_cast<std::size_t>(Plugin::count_)> kPlug
     {"AlwaysDeny", false},
 }};
 
-// Upstream's plugins for kinds and fields that v1.36 does not serve by default. Enabling or
-// disabling them has no effect.
+// Enabling or disabling these has no effect: skiff lacks their features, or, for the first, always
+// makes the check.
 constexpr std::string_view kInactivePlugins[] = {"ClusterTrustBundleAttest", "JobValidation",
                                                  "NodeDeclaredFeatureValidator",
                                                  "PodGroupProtection", "PodGroupWorkloadExists"};

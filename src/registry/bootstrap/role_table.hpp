@@ -9,6 +9,8 @@
 
 #include <string_view>
 
+#include "skiff/api/version.hpp"
+
 namespace skiff::registry {
 
 inline constexpr std::string_view kUpstreamRoles = R"(
@@ -381,6 +383,31 @@ system:controller:token-cleaner in kube-system
   delete,get,list,watch core secrets
   create,patch,update core,events.k8s.io events
 )";
+
+// What upstream has added in later releases. A cluster keeps these roles after it has moved down.
+struct ReleaseRoles {
+  api::Release since;
+  std::string_view table;
+};
+
+inline constexpr ReleaseRoles kLaterRoles[] = {{{37}, R"(
+system:cluster-trust-bundle-discovery
+  get,list,watch certificates.k8s.io clustertrustbundles
+system:kube-scheduler
+  get,list,watch resource.k8s.io devicetaintrules
+system:node
+  get,list,watch certificates.k8s.io clustertrustbundles
+  create,get,list,watch certificates.k8s.io podcertificaterequests
+system:controller:device-taint-eviction-controller
+  get,list,watch resource.k8s.io devicetaintrules
+  patch,update resource.k8s.io devicetaintrules/status
+system:controller:kube-apiserver-serving-clustertrustbundle-publisher
+  attest certificates.k8s.io signers kubernetes.io/kube-apiserver-serving
+  create,delete,list,update,watch certificates.k8s.io clustertrustbundles
+  create,patch,update core,events.k8s.io events
+system:controller:podcertificaterequestcleaner
+  delete,get,list,watch certificates.k8s.io podcertificaterequests
+)"}};
 
 // Every role below is justified in docs/reference/default-roles.md.
 inline constexpr std::string_view kOwnRoles = R"(

@@ -34,6 +34,7 @@ struct Binding {
   std::string_view subject;
   std::string_view ns = "";    // set for a Role
   std::string_view name = "";  // if different from the role's
+  api::Release since = api::kOldestRelease;
 };
 
 constexpr std::string_view kReader = "extension-apiserver-authentication-reader";
@@ -50,6 +51,7 @@ constexpr Binding kBindings[] = {
     {"system:public-info-viewer", "Group", "system:unauthenticated"},
     {"system:monitoring", "Group", "system:monitoring"},
     {"system:service-account-issuer-discovery", "Group", "system:serviceaccounts"},
+    {"system:cluster-trust-bundle-discovery", "Group", "system:serviceaccounts", "", "", {37}},
     {"system:node", "", ""},  // no subjects: the Node authorizer reads this role
     {"system:node-bootstrapper", "Group", "system:bootstrappers"},
     {"system:node-proxier", "User", "system:kube-proxy"},
@@ -194,11 +196,15 @@ Value binding_to(ClusterRole role, std::string_view name) {
 std::vector<Value> default_roles(const Extensions& extensions) {
   Roles roles;
   read_roles(kUpstreamRoles, roles);
+  for (const ReleaseRoles& later : kLaterRoles) {
+    if (api::release() >= later.since) read_roles(later.table, roles);
+  }
   read_roles(kOwnRoles, roles);
   for (const Extensions::Role& role : extensions.roles) add_rules(role, roles);
   for (const Aggregate& a : kAggregates) roles["/" + std::string(a.role)] = aggregate(a, roles);
   Roles bindings;
   for (const Binding& b : kBindings) {
+    if (api::release() < b.since) continue;
     const Value& role = roles.at(std::string(b.ns) + "/" + std::string(b.role));
     const std::string_view name = b.name.empty() ? b.role : b.name;
     Value& doc = bindings[std::string(b.ns) + "/" + std::string(name)];

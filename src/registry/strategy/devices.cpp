@@ -72,6 +72,22 @@ void claim_status(Call&, Value& doc, const Value& old) {
       [&](auto device) { return deallocated.contains(key_of(device)); });
 }
 
+Result<void> taint_rule_create(Call& call, Value& doc) {
+  const auto taint = api::edit<resourcev1::DeviceTaintRule>(doc).spec().taint();
+  if (!taint.view().has_time_added()) taint.set_time_added(call.core.now());
+  return {};
+}
+
+// tolerationSeconds count from the moment at which the taint gets its effect.
+Result<void> taint_rule_update(Call& call, Value& doc, const Value& old) {
+  const auto before = resourcev1::DeviceTaintRule(old).spec().taint();
+  const auto taint = api::edit<resourcev1::DeviceTaintRule>(doc).spec().taint();
+  if (taint.view().effect().str() != before.effect().str() &&
+      taint.view().time_added() == before.time_added())
+    taint.clear_time_added();
+  return taint_rule_create(call, doc);
+}
+
 // Sets timeAdded on device taints.
 Result<void> slice_create(Call& call, Value& doc) {
   for (const auto device : api::edit<resourcev1::ResourceSlice>(doc).spec().devices().items()) {

@@ -2,6 +2,8 @@
 #include "skiff/api/helpers/pod.hpp"
 #include "core/errors.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/feature_gates.hpp"
+#include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
 #include "strategy/strategy.hpp"
 
@@ -96,6 +98,32 @@ void merge_all_label_keys(api::Editor<Pod> pod) {
   }
 }
 
+// KEP-2837, since 1.37: a pod that has any pod-level resource gets the requests of its containers,
+// and also their limits if all of them have one. Admission may have changed the containers.
+void complete_pod_resources(api::Editor<Pod> pod) {
+  const corev1::PodSpec spec = pod.view().spec();
+  if (spec.resources().requests().empty() && spec.resources().limits().empty()) return;
+  api::Document<Pod> containers;
+  containers.edit().spec().set_containers(spec.containers());
+  containers.edit().spec().set_init_containers(if_set(spec.init_containers()));
+  const api::ResourceList requests = api::container_requests(spec.json());
+  const api::ResourceList limits = api::pod_limits(containers.json());
+  for (const std::string name : {"cpu", "memory"}) {
+    const auto resources = pod.spec().resources();
+    if (!resources.view().requests().contains(name) && requests.contains(name))
+      resources.requests().set(name, Value(requests.at(name).to_string()));
+    const auto request = api::read_quantity(resources.view().requests()[name]);
+    const auto is_limited = [&](corev1::Container c) {
+      return c.resources().limits().contains(name);
+    };
+    if (!request || resources.view().limits().contains(name) || !limits.contains(name) ||
+        !std::ranges::all_of(containers->spec().containers(), is_limited) ||
+        !std::ranges::all_of(containers->spec().init_containers(), is_limited))
+      continue;
+    resources.limits().set(name, Value(std::max(*request, limits.at(name)).to_string()));
+  }
+}
+
 // Copies the ServiceAccount token volume and its mounts from `old`.
 void keep_token(api::Editor<corev1::PodSpec> spec, corev1::PodSpec old) {
   std::string name;
@@ -148,6 +176,7 @@ bool mounts_token(corev1::Container container) {
 Result<void> on_create(Call& call, Value& doc) {
   const auto pod = api::edit<Pod>(doc);
   merge_all_label_keys(pod);
+  if (api::feature_enabled("PodLevelResourcesFixDefaulting")) complete_pod_resources(pod);
   if (!pod.view().annotations().empty() &&
       pod.view().spec().os().name() != corev1::OSName::kWindows) {
     convert_apparmor_annotations(call, pod);

@@ -1,6 +1,7 @@
 // The table of per-kind strategies.
 #include <algorithm>
 
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/base/text.hpp"
@@ -10,7 +11,6 @@
 #include "storage/keys.hpp"
 #include "strategy/devices.hpp"
 #include "strategy/strategy.hpp"
-#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -182,7 +182,7 @@ void add_workloads(std::vector<Strategy>& rows) {
   rows.push_back(job);
   rows.push_back(with_generation("batch", "cronjobs", "{}"));
   Strategy autoscaler = with_status("autoscaling", "horizontalpodautoscalers",
-                             R"({"currentMetrics":null,"desiredReplicas":0})");
+                                    R"({"currentMetrics":null,"desiredReplicas":0})");
   autoscaler.has_generation = api::feature_enabled("HPAGeneration");
   rows.push_back(autoscaler);
   Strategy budget = with_generation("policy", "poddisruptionbudgets", kBudgetStatus);
@@ -238,11 +238,9 @@ void add_others(std::vector<Strategy>& rows) {
   api_service.needs_resource_version = true;
   api_service.on_create = kinds::api_service_create;
   rows.push_back(api_service);
-  Strategy csr = with_status("certificates.k8s.io", "certificatesigningrequests", "{}");
-  csr.on_create = kinds::csr_create;
-  csr.on_update = kinds::csr_update;
-  csr.on_status = kinds::csr_status;
-  rows.push_back(csr);
+  Strategy migration = with_status("storagemigration.k8s.io", "storageversionmigrations", "{}");
+  migration.needs_resource_version = true;
+  rows.push_back(migration);
   for (const std::string_view plural : {"csinodes", "csidrivers", "storageclasses"}) {
     Strategy s = row("storage.k8s.io", plural);
     s.returns_deleted = true;
@@ -257,6 +255,19 @@ void add_others(std::vector<Strategy>& rows) {
   rows.push_back(attachment);
 }
 
+void add_certificates(std::vector<Strategy>& rows) {
+  Strategy csr = with_status("certificates.k8s.io", "certificatesigningrequests", "{}");
+  csr.on_create = kinds::csr_create;
+  csr.on_update = kinds::csr_update;
+  csr.on_status = kinds::csr_status;
+  rows.push_back(csr);
+  for (Strategy s : {row("certificates.k8s.io", "clustertrustbundles"),
+                     with_status("certificates.k8s.io", "podcertificaterequests", "{}")}) {
+    s.needs_resource_version = true;
+    rows.push_back(s);
+  }
+}
+
 void add_devices(std::vector<Strategy>& rows) {
   constexpr std::string_view kGroup = "resource.k8s.io";
   Strategy claim = with_status(kGroup, "resourceclaims", "{}");
@@ -267,7 +278,12 @@ void add_devices(std::vector<Strategy>& rows) {
   Strategy slice = with_generation(kGroup, "resourceslices");
   slice.on_create = devices::slice_create;
   slice.on_update = devices::slice_update;
-  for (Strategy s : {claim, claim_template, slice, with_generation(kGroup, "deviceclasses")}) {
+  Strategy rule = with_generation(kGroup, "devicetaintrules", "{}");
+  rule.needs_resource_version = true;
+  rule.on_create = devices::taint_rule_create;
+  rule.on_update = devices::taint_rule_update;
+  for (Strategy s :
+       {claim, claim_template, slice, rule, with_generation(kGroup, "deviceclasses")}) {
     s.returns_deleted = true;
     rows.push_back(s);
   }
@@ -278,6 +294,7 @@ std::map<std::pair<std::string_view, std::string_view>, Strategy> make_table() {
   add_core(rows);
   add_workloads(rows);
   add_others(rows);
+  add_certificates(rows);
   add_devices(rows);
   std::map<std::pair<std::string_view, std::string_view>, Strategy> table;
   for (const Strategy& s : rows) table.emplace(std::pair(s.group, s.plural), s);

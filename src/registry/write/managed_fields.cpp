@@ -148,7 +148,8 @@ bool status_preserves_metadata(const api::Resource& r) {
   return r.group == "resource.k8s.io" || r.group == "storage.k8s.io" ||
          r.group == "flowcontrol.apiserver.k8s.io" || r.group == "apiregistration.k8s.io" ||
          r.is("networking.k8s.io", "servicecidrs") || r.group == "admissionregistration.k8s.io" ||
-         r.custom;
+         r.is("certificates.k8s.io", "podcertificaterequests") ||
+         r.group == "storagemigration.k8s.io" || r.custom;
 }
 
 Value take_managed_fields(Value& doc) {

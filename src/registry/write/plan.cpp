@@ -169,8 +169,9 @@ bool allowed_in_low_memory(const Call& call, const store::Op& op, const Plan& pl
   if (has_reserve && r.namespaced && is_small_namespace(call.core, call.target.ns, size))
     return true;
   const bool system = call.target.ns == "kube-system" || call.target.ns == "kube-node-lease";
-  return size <= kSmallBytes && ((system && r.is("coordination.k8s.io", "leases")) ||
-                                 r.is("", "nodes") || r.group == "certificates.k8s.io");
+  return size <= kSmallBytes &&
+         ((system && r.is("coordination.k8s.io", "leases")) || r.is("", "nodes") ||
+          r.is("certificates.k8s.io", "certificatesigningrequests"));
 }
 
 }  // namespace

@@ -2,6 +2,7 @@
 #include "core/errors.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/policy.hpp"
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
@@ -9,7 +10,6 @@
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"
 #include "write/plan.hpp"
-#include "skiff/api/feature_gates.hpp"
 
 namespace skiff::registry {
 namespace {
@@ -156,9 +156,10 @@ Result<void> finish_binding(Call& call, const Write&, Plan& plan) {
   for (const auto [key, value] : binding.annotations())
     pod.metadata().annotations().set(key, value);
   if (api::feature_enabled("PodTopologyLabelsAdmission")) {
-  for (const auto [key, value] : binding.labels()) pod.metadata().labels().set(key, value);
-}
-  if (api::feature_enabled("ClearingNominatedNodeNameAfterBinding")) pod.status().clear_nominated_node_name();
+    for (const auto [key, value] : binding.labels()) pod.metadata().labels().set(key, value);
+  }
+  if (api::feature_enabled("ClearingNominatedNodeNameAfterBinding"))
+    pod.status().clear_nominated_node_name();
   set_true_condition(pod, "PodScheduled", "", "", call.core.now());
   plan.ops.push_back(put_op(pods_resource(), *item, doc));
   plan.created = true;

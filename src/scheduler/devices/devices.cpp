@@ -4,6 +4,7 @@
 
 #include "devices/attempt.hpp"
 #include "skiff/api/editors/resource.hpp"
+#include "skiff/api/feature_gates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/extended_resources.hpp"
 #include "skiff/api/helpers/views.hpp"
@@ -112,6 +113,14 @@ Devices::Devices(Env env, client::Client& client, client::InformerFactory& infor
         inventory_.remove(old->name());
       }
     });
+    devices_changed_();
+  });
+  if (!api::feature_enabled("DRADeviceTaintRules")) return;
+  using RulePtr = Ptr<resourcev1::DeviceTaintRule>;
+  const client::TypedInformer<resourcev1::DeviceTaintRule> rules(informers);
+  rules.add_handler([this](const RulePtr& old, const RulePtr& now) {
+    if (old->spec() == now->spec()) return;
+    change_outside_attempt([this, old, now] { inventory_.set_rule(old, now); });
     devices_changed_();
   });
 }

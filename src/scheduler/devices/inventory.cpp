@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "skiff/api/editors/resource.hpp"
+#include "skiff/api/helpers/device_taints.hpp"
 #include "skiff/base/loop_allowance.hpp"
 
 namespace skiff::scheduler {
@@ -136,9 +137,41 @@ Slice::Slice(Ptr<resourcev1::ResourceSlice> slice) : object(std::move(slice)) {
   }
 }
 
+Ptr<resourcev1::ResourceSlice> Inventory::with_taints(
+    const Ptr<resourcev1::ResourceSlice>& slice) const {
+  const std::string &driver = slice->spec().driver(), &pool = slice->spec().pool().name();
+  std::optional<Document<resourcev1::ResourceSlice>> tainted;
+  for (const auto& [name, rule] : rules_) {
+    if (!api::selects_pool(*rule, driver, pool)) continue;
+    if (!tainted) tainted.emplace(*slice);
+    for (const auto device : tainted->edit().spec().devices().items()) {
+      if (api::selects_device(*rule, driver, pool, device.view().name()))
+        device.taints().add(rule->spec().taint());
+    }
+  }
+  if (!tainted) return slice;
+  return Ptr<resourcev1::ResourceSlice>(api::Object::make(std::move(*tainted).release()));
+}
+
+void Inventory::set_rule(const Ptr<resourcev1::DeviceTaintRule>& old,
+                         const Ptr<resourcev1::DeviceTaintRule>& now) {
+  if (old) rules_.erase(old->name());
+  if (now) rules_.insert_or_assign(now->name(), now);
+  std::vector<Ptr<resourcev1::ResourceSlice>> affected;
+  for (const auto& [pool, slices] : pools_) {
+    for (const auto& [name, slice] : slices) {
+      if (api::selects_pool(*old, slice.driver, slice.pool) ||
+          api::selects_pool(*now, slice.driver, slice.pool))
+        affected.push_back(slice.published);
+    }
+  }
+  for (const auto& slice : affected) set(slice);
+}
+
 void Inventory::set(const Ptr<resourcev1::ResourceSlice>& object) {
   remove(object->name());
-  Slice slice(object);
+  Slice slice(with_taints(object));
+  slice.published = object;
   const std::string pool = slice.driver + "/" + slice.pool;
   ++by_node_[node_of(slice)][pool];
   pool_of_.emplace(object->name(), pool);

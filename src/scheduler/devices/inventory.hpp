@@ -63,7 +63,8 @@ struct Device {
 };
 
 struct Slice {
-  Ptr<resourcev1::ResourceSlice> object;
+  Ptr<resourcev1::ResourceSlice> published;
+  Ptr<resourcev1::ResourceSlice> object;  // with the taints of DeviceTaintRules
   std::string driver;
   std::string pool;
   std::int64_t generation = 0;
@@ -87,6 +88,9 @@ class Inventory {
  public:
   void set(const Ptr<resourcev1::ResourceSlice>& slice);
   void remove(const std::string& slice);
+  // Adds, replaces or removes a DeviceTaintRule. Either pointer may be null.
+  void set_rule(const Ptr<resourcev1::DeviceTaintRule>& old,
+                const Ptr<resourcev1::DeviceTaintRule>& now);
 
   // Returns the pools with devices for the node, sorted by name, except that pools with
   // bindingConditions come last. Valid until the next change.
@@ -96,8 +100,11 @@ class Inventory {
  private:
   using Slices = std::map<std::string, Slice>;  // by name
 
-  std::map<std::string, Slices> pools_;                   // by "driver/pool"
-  std::unordered_map<std::string, std::string> pool_of_;  // slice -> pool
+  Ptr<resourcev1::ResourceSlice> with_taints(const Ptr<resourcev1::ResourceSlice>& slice) const;
+
+  std::map<std::string, Ptr<resourcev1::DeviceTaintRule>> rules_;  // by name
+  std::map<std::string, Slices> pools_;                            // by "driver/pool"
+  std::unordered_map<std::string, std::string> pool_of_;           // slice -> pool
   // Node name, or "" for any node -> pool -> number of slices.
   std::unordered_map<std::string, std::map<std::string, std::size_t>> by_node_;
 };

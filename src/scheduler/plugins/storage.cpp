@@ -168,6 +168,13 @@ void Storage::add_csi_volumes(const PodInfo& pod, std::set<CsiVolume>& out) cons
   }
 }
 
+bool Storage::lacks_required_driver(const std::string& node, const std::string& driver) const {
+  if (!drivers_.get("", driver)->spec().prevent_pod_scheduling_if_missing()) return false;
+  const Ptr<storagev1::CSINode> csi_node = csi_nodes_.get("", node);
+  return std::ranges::none_of(csi_node->spec().drivers(),
+                              [&](auto installed) { return installed.name() == driver; });
+}
+
 std::vector<std::pair<std::string, std::int64_t>> Storage::volume_limits(
     const std::string& node) const {
   std::vector<std::pair<std::string, std::int64_t>> out;

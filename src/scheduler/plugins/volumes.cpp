@@ -154,6 +154,10 @@ Status NodeVolumeLimits::filter(const CycleState& cycle, const PodInfo&,
                                 const NodeInfo& node) const {
   const auto* state = cycle.read<VolumeLimitsState>(slot_);
   if (state == nullptr) return Status::success();
+  for (const CsiVolume& volume : state->volumes) {
+    if (storage_.lacks_required_driver(node.name, volume.driver))
+      return Status::unschedulable("node(s) did not have the CSI driver " + volume.driver);
+  }
   const auto limits = storage_.volume_limits(node.name);
   if (limits.empty()) return Status::success();
   std::set<CsiVolume> attached;

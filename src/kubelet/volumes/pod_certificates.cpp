@@ -1,0 +1,173 @@
+#include "volumes/pod_certificates.hpp"
+
+#include <set>
+
+#include "skiff/api/editors/certificates.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/selector.hpp"
+#include "skiff/base/backoff.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/client/resource.hpp"
+#include "skiff/pki/stub_request.hpp"
+
+namespace skiff::kubelet {
+namespace {
+
+using api::certificatesv1::ClusterTrustBundle;
+using api::certificatesv1::PodCertificateRequest;
+
+// An unanswered or refused request is replaced after this time.
+constexpr Duration kCertificateRequestLifetime = 10min;
+// Timers stop during a suspend, so the calendar time of a renewal is checked this often.
+constexpr Duration kRenewalCheckPeriod = 1min;
+
+}  // namespace
+
+Task<Result<std::string>> read_trust_bundles(ObjectCache* objects, PodPtr pod,
+                                             corev1::ClusterTrustBundleProjection source) {
+  SKIFF_CO_TRY(const api::LabelSelector selector,
+               api::LabelSelector::from(source.label_selector().json()));
+  const client::Ref all = client::ref_of<ClusterTrustBundle>();
+  objects->use(pod->uid(), all);
+  auto listing = objects->list(all);
+  const std::vector<ObjectPtr> bundles = co_await std::move(listing);
+  std::set<std::string> anchors;
+  for (const ObjectPtr& object : bundles) {
+    const ClusterTrustBundle bundle(object->root());
+    const bool selected = source.has_name() ? bundle.name() == source.name()
+                                            : bundle.spec().signer_name() == source.signer_name() &&
+                                                  selector.matches(bundle.labels().json());
+    if (!selected) continue;
+    SKIFF_CO_TRY(const auto certificates,
+                 pki::Certificate::all_from_pem(bundle.spec().trust_bundle()));
+    for (const pki::Certificate& certificate : certificates) anchors.insert(certificate.to_pem());
+  }
+  if (anchors.empty() && !source.optional()) {
+    const std::string wanted = source.has_name()
+                                   ? "the name " + source.name()
+                                   : "the signer " + source.signer_name() + " and matching labels";
+    co_return Error{Code::not_found, "no ClusterTrustBundle has " + wanted};
+  }
+  std::string out;
+  for (const std::string& pem : anchors) out += pem;
+  co_return out;
+}
+
+Task<Result<pki::KeyPair>> PodCertificates::get(PodPtr pod, std::string volume,
+                                                corev1::PodCertificateProjection source) {
+  // The paths of a volume are unique.
+  const std::string key = volume + "//" + source.credential_bundle_path() + "//" +
+                          source.key_path() + "//" + source.certificate_chain_path();
+  Credential credential = pods_[pod->uid()][key];
+  Result<void> current;
+  if (!credential.issued || credential.renew_at <= env_.clock->wall())
+    current = co_await advance(pod, source, &credential);
+  const int polls = credential.request ? credential.request->polls : 5;
+  const Duration pause = current ? std::clamp<Duration>(credential.renew_at - env_.clock->wall(),
+                                                        1s, kRenewalCheckPeriod)
+                                 : Backoff(1s, 32s).after(polls);
+  credential.next_check = env_.clock->now() + pause;
+  pods_[pod->uid()][key] = credential;
+  if (!credential.issued) co_return current.error();
+  // The old certificate stays, so that the volume's other sources are still updated.
+  if (!current && polls >= 5) {
+    log::warn("kubelet", "failed to renew a pod certificate",
+              {{"pod", pod->key().to_string()}, {"error", current.error()}});
+  }
+  co_return *credential.issued;
+}
+
+Task<Result<void>> PodCertificates::advance(PodPtr pod, corev1::PodCertificateProjection source,
+                                            Credential* credential) {
+  if (credential->request && credential->request->abandon_at <= env_.clock->now()) {
+    credential->request.reset();
+    credential->refusal.reset();
+  }
+  if (credential->refusal) co_return *credential->refusal;
+  if (!credential->request) {
+    SKIFF_CO_TRY(credential->request, co_await create_request(pod, source));
+    co_await env_.clock->sleep_for(200ms);  // most signers answer at once
+  }
+  auto polling = poll(pod->ns(), credential);
+  co_return co_await std::move(polling);
+}
+
+Task<Result<PodCertificates::Request>> PodCertificates::create_request(
+    PodPtr pod, corev1::PodCertificateProjection source) {
+  const corev1::PodSpec of_pod = pod->spec();
+  auto reading_account =
+      client_.get(client::resources::kServiceAccounts.at(pod->ns(), of_pod.service_account_name()));
+  SKIFF_CO_TRY(const ObjectPtr account, co_await std::move(reading_account));
+  auto reading_node = client_.get(client::resources::kNodes.at("", of_pod.node_name()));
+  SKIFF_CO_TRY(const ObjectPtr node, co_await std::move(reading_node));
+  auto generate = [type = source.key_type()] { return pki::make_stub_request(type); };
+  SKIFF_CO_TRY(pki::StubRequest stub, co_await env_.blocking->run(std::move(generate)));
+
+  api::Document<PodCertificateRequest> request;
+  const auto metadata = request.edit().metadata();
+  metadata.set_generate_name("req-");
+  metadata.owner_references()
+      .add()
+      .set_api_version("v1")
+      .set_kind("Pod")
+      .set_name(pod->name())
+      .set_uid(pod->uid());
+  const auto spec = request.edit().spec();
+  spec.set_signer_name(source.signer_name())
+      .set_pod_name(pod->name())
+      .set_pod_uid(pod->uid())
+      .set_service_account_name(account->name())
+      .set_service_account_uid(account->uid())
+      .set_node_name(node->name())
+      .set_node_uid(node->uid())
+      .set_stub_pkcs10_request(base64_encode(stub.der));
+  if (source.has_max_expiration_seconds())
+    spec.set_max_expiration_seconds(source.max_expiration_seconds());
+  if (!source.user_annotations().empty())
+    spec.set_unverified_user_annotations(source.user_annotations());
+  auto creating = client_.create(client::ref_of<PodCertificateRequest>().in(pod->ns()),
+                                 std::move(request).release());
+  SKIFF_CO_TRY(const ObjectPtr created, co_await std::move(creating));
+  co_return Request{created->name(), std::move(stub.key_pem),
+                    env_.clock->now() + kCertificateRequestLifetime, 0};
+}
+
+Task<Result<void>> PodCertificates::poll(std::string ns, Credential* credential) {
+  ++credential->request->polls;
+  const std::string name = credential->request->name;
+  auto reading = client_.get(client::ref_of<PodCertificateRequest>().at(ns, name));
+  const Result<ObjectPtr> object = co_await std::move(reading);
+  if (!object) {
+    if (object.error().code == Code::not_found) credential->request.reset();
+    co_return object.error();
+  }
+  const PodCertificateRequest request((*object)->root());
+  const auto status = request.status();
+  const std::string subject = "PodCertificateRequest " + name;
+  if (status.conditions().empty()) {
+    co_return invalid(subject + " is waiting for the signer " + request.spec().signer_name());
+  }
+  if (!api::has_true_condition(status, "Issued")) {
+    const auto answer = status.conditions()[0];
+    credential->refusal =
+        invalid(subject + ": " + answer.type() + ", " + answer.reason() + ": " + answer.message());
+    co_return *credential->refusal;
+  }
+  SKIFF_CO_TRY(credential->renew_at, parse_time(status.begin_refresh_at()));
+  // A node whose clock is ahead must not request certificates without pause.
+  credential->renew_at = std::max<WallTime>(credential->renew_at, env_.clock->wall() + 1min);
+  credential->issued = pki::KeyPair{status.certificate_chain(), credential->request->key_pem};
+  credential->request.reset();
+  co_return Result<void>();
+}
+
+TimePoint PodCertificates::next_check(const std::string& uid) const {
+  TimePoint soonest = TimePoint::max();
+  const auto pod = pods_.find(uid);
+  if (pod == pods_.end()) return soonest;
+  for (const auto& [key, credential] : pod->second)
+    soonest = std::min(soonest, credential.next_check);
+  return soonest;
+}
+
+}  // namespace skiff::kubelet
