@@ -51,6 +51,12 @@ Result<std::map<std::string, Release>> releases_of_servers(const store::Store& s
   return out;
 }
 
+// A controller would create it again, so an administrator could not remove it as an obstacle.
+bool is_derived(const api::Resource& resource, const api::Value& doc) {
+  return resource.is("certificates.k8s.io", "clustertrustbundles") &&
+         api::object_meta(doc).name().starts_with("kubernetes.io:kube-apiserver-serving:");
+}
+
 // One line for each stored object that `target` could not serve as it is.
 Result<std::vector<std::string>> find_obstacles(const store::Store& store,
                                                 const api::Emulation& target) {
@@ -65,6 +71,7 @@ Result<std::vector<std::string>> find_obstacles(const store::Store& store,
       const auto metadata = api::object_meta(doc);
       const std::string ns = resource.namespaced ? metadata.namespace_() + "/" : "";
       const std::string name = std::string(resource.kind) + " " + ns + metadata.name();
+      if (is_derived(resource, doc)) continue;
       if (!served) {
         out.push_back(name + " (its kind does not exist)");
       } else if (const auto fields = unsupported.find(resource, std::move(doc)); !fields.empty()) {

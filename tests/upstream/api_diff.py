@@ -110,19 +110,22 @@ def roles_of(get):
 
 
 def upstream_gates(path, version):
-    """The gates that can still be switched in `version`, and their defaults."""
+    """The gates of `version`, with their defaults and whether they are locked."""
     numbers = lambda text: [int(part) for part in text.split(".")]
     found = {}
     for gate in yaml.safe_load(path.read_text()):
         stages = [stage for stage in gate["versionedSpecs"] if numbers(stage["version"]) <= numbers(version)]
-        if stages and not stages[-1]["lockToDefault"]:
-            found[gate["name"],] = {"default": stages[-1]["default"]}
+        if stages:
+            found[gate["name"],] = {"default": stages[-1]["default"], "locked": stages[-1]["lockToDefault"]}
     return found
 
 
-def own_gates():
-    table = (harness.ROOT / "src/api/schema/feature_gates.cpp").read_text()
-    return {(name,): {"default": state == "true"} for name, state in re.findall(r'\{"(\w+)", (true|false)\b', table)}
+def own_gates(version):
+    oldest = (harness.ROOT / "include/skiff/api/version.hpp").read_text().split("kOldestRelease{")[1].split("}")[0]
+    index = int(version.split(".")[1]) - int(oldest)
+    rows = re.findall(r'\{"(\w+)", "([-+TF.]+)"', (harness.ROOT / "src/api/schema/gate_table.hpp").read_text())
+    stages = {name: text[min(index, len(text) - 1)] for name, text in rows}
+    return {(name,): {"default": s in "+T", "locked": s in "TF"} for name, s in stages.items() if s != "."}
 
 
 def report(title, theirs, ours):
@@ -173,7 +176,7 @@ def main():
     )
     parser.add_argument("--gates", type=pathlib.Path, metavar="FILE", help="upstream's versioned_feature_list.yaml")
     parser.add_argument(
-        "--version", default=harness.KUBERNETES, help="the release whose gates are compared (default %(default)s)"
+        "--version", default=harness.KUBERNETES, help="the release that skiff emulates (default %(default)s)"
     )
     args = parser.parse_args()
     if not (args.openapi or args.kubeconfig or args.roles or args.gates):
@@ -189,6 +192,7 @@ def main():
         document, roles = json.loads(pathlib.Path(os.environ["SKIFF_UPSTREAM_FILE"]).read_text())
     cluster, count = RestCluster(), 0
     get = lambda path: cluster.expect(200, "GET", path, headers={"Accept": "application/json"})
+    cluster.flags += ["--emulated-version", args.version]
     try:
         cluster.start()
         if document:
@@ -200,7 +204,7 @@ def main():
     finally:
         cluster.remove()
     if args.gates:
-        count += report("Feature gates", upstream_gates(args.gates, args.version), own_gates())
+        count += report("Feature gates", upstream_gates(args.gates, args.version), own_gates(args.version))
     return int(count > 0)
 
 

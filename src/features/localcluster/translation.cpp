@@ -53,7 +53,7 @@ constexpr ForeignFlag kForeignFlags[] = {
     {"--driver --vm-driver --container-runtime", FlagMeaning::unsupported,
      "not needed; skiff has its own container runtime"},
     {"--image -i --kubernetes-version", FlagMeaning::unsupported,
-     "each release of skiff is one version of Kubernetes"},
+     "choose the version of Kubernetes with --emulated-version"},
     {"--wait --timeout --wait-timeout", FlagMeaning::unsupported,
      "not needed; skiff up returns when the nodes are ready"},
     {"--registry-create", FlagMeaning::unsupported,

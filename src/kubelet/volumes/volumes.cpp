@@ -274,9 +274,15 @@ Task<Result<void>> VolumeManager::set_up_from_api(PodPtr pod, corev1::Volume vol
   Content content(budget, default_mode_of(volume));
   if (type == VolumeType::projected) {
     const auto projections = volume.projected().sources();
+    // Goes on after a failure, so that all of the volume's certificates are requested at once.
+    Result<void> complete;
     for (const corev1::VolumeProjection projection : projections) {
-      SKIFF_CO_CHECK(co_await add_projection(pod, volume, projection, sources, &content));
+      const Result<void> added =
+          co_await add_projection(pod, volume, projection, sources, &content);
+      if (complete) complete = added;
+      if (!added && !projection.has_pod_certificate()) break;
     }
+    SKIFF_CO_CHECK(complete);
   } else if (type == VolumeType::downward_api) {
     SKIFF_CO_CHECK(add_downward(*pod, volume.downward_api().items(), *sources, content));
   } else {

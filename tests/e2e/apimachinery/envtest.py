@@ -100,7 +100,7 @@ class TestCluster:
         process.terminate()
         check(process.wait(20) == 0, f"{name} was told to end: {process.returncode}")
 
-    def start_api(self):
+    def start_api(self, *flags):
         self.start(
             "kube-apiserver",
             "--allow-privileged=true",
@@ -115,6 +115,7 @@ class TestCluster:
             f"--service-account-key-file={home}/sa-signer.crt",
             f"--service-account-signing-key-file={home}/sa-signer.key",
             "--service-cluster-ip-range=10.0.0.0/24",
+            *flags,
         )
         began = time.monotonic()
         wait_for("/healthz", lambda: ask("admin", "GET", "/healthz")[0] == 200, 20, 0.02)
@@ -204,10 +205,28 @@ def state_outlives_the_api_server():
     testbed.start_api()
     wait_for("the boat", lambda: ask("admin", "GET", "/apis/x.io/v1/namespaces/default/boats/ark")[0] == 200)
     testbed.stop("kube-apiserver")
+
+
+def the_directory_selects_the_version():
+    skiff = os.environ.get("SKIFF", harness.ROOT / "build" / "skiff")
+    subprocess.run([skiff, "envtest", "--emulated-version", "1.35", testbed.assets], check=True, capture_output=True)
+    testbed.start_api("--feature-gates=HostnameOverride=false,CBORServingAndStorage=true")
+    check(json.loads(ask("admin", "GET", "/version")[1])["minor"] == "35", "not 1.35")
+    check("warning: feature gate CBORServingAndStorage cannot be switched" in testbed.tail(), testbed.tail())
+    pod = {"metadata": {"name": "q"}, "spec": {"hostnameOverride": "h", "containers": [{"name": "c", "image": "i"}]}}
+    status, text = ask("admin", "POST", "/api/v1/namespaces/default/pods", pod)
+    check(status == 201 and "hostnameOverride" not in json.loads(text)["spec"], text)
+    testbed.stop("kube-apiserver")
     testbed.stop("etcd")
 
 
 make_certificates()
 testbed = TestCluster()
-STEPS = [flags_that_envtest_looks_for, both_start, an_api_server_and_nothing_else, state_outlives_the_api_server]
+STEPS = [
+    flags_that_envtest_looks_for,
+    both_start,
+    an_api_server_and_nothing_else,
+    state_outlives_the_api_server,
+    the_directory_selects_the_version,
+]
 raise SystemExit(harness.run_steps("envtest", STEPS, testbed))

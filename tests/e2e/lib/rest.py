@@ -26,7 +26,13 @@ class RestCluster(Cluster):
         self.tls.check_hostname, self.tls.verify_mode = False, ssl.CERT_NONE
 
     def expect(self, status, method, path, body=None, user="admin", headers=None):
-        """Checks the status and returns the response body, parsed if it is JSON. `body` is bytes or a JSON value."""
+        """Checks the status of request(), and returns the response body."""
+        got, answer = self.request(method, path, body, user, headers)
+        check(got == status, f"{user}: {method} {path} {headers or ''}: want {status}, got {got} {str(answer)[:500]}")
+        return answer
+
+    def request(self, method, path, body=None, user="admin", headers=None):
+        """Returns the status and the response body, parsed if it is JSON. `body` is bytes or a JSON value."""
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         if body is not None and not isinstance(body, bytes):
             body = json.dumps(body).encode()
@@ -40,8 +46,5 @@ class RestCluster(Cluster):
             self.warnings = response.headers.get_all("Warning", [])
         finally:
             connection.close()
-        check(
-            response.status == status,
-            f"{user}: {method} {path} {headers or ''}: want {status}, got {response.status} {data[:400]}",
-        )
-        return json.loads(data) if response.getheader("Content-Type") == "application/json" else data
+        is_json = response.getheader("Content-Type") == "application/json"
+        return response.status, json.loads(data) if is_json else data

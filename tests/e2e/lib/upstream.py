@@ -14,7 +14,7 @@ class UpstreamCluster(RestCluster):
         super().__init__()
         self.programs, self.processes = programs, []
 
-    def start(self):
+    def start(self, *flags):
         key = self.data / "service-account.key"
         subprocess.run(["openssl", "genrsa", "-out", key, "2048"], check=True, capture_output=True)
         server = [
@@ -29,6 +29,7 @@ class UpstreamCluster(RestCluster):
             f"--service-account-signing-key-file={key}",
             f"--token-auth-file={self.data}/tokens.csv",
             f"--cert-dir={self.data}",
+            *flags,
         ]
         for program, *flags in (["etcd", f"--data-dir={self.data}/etcd"], server):
             self.processes.append(subprocess.Popen([self.programs / program, *flags], stdout=self.log, stderr=self.log))
@@ -45,6 +46,7 @@ class UpstreamCluster(RestCluster):
         for process in self.processes:
             process.kill()
             process.wait()
+        self.processes = []
 
 
 def cluster_from_arguments(description):

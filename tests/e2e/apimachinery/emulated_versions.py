@@ -1,0 +1,226 @@
+#!/usr/bin/env python3
+"""What the API serves, accepts and stores in each emulated version, and with each switchable feature gate.
+
+With --upstream DIR, the same expectations are checked against that kube-apiserver, up to its own version.
+"""
+import collections
+import json
+import shutil
+import subprocess
+import sys
+
+import harness
+from harness import check
+from upstream import UpstreamCluster, cluster_from_arguments
+
+NS = "/namespaces/default/"
+BOX = {"name": "c", "image": "i"}
+EXIT = {"operator": "In", "values": [1]}
+LABELS = {"a": "b"}
+TEMPLATE = {"metadata": {"labels": LABELS}, "spec": {"containers": [BOX]}}
+TARGET = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"}
+KINDS = {
+    "/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicies": 36,
+    "/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicybindings": 36,
+    "/apis/certificates.k8s.io/v1/clustertrustbundles": 37,
+    "/apis/certificates.k8s.io/v1/podcertificaterequests": 37,
+    "/apis/resource.k8s.io/v1/devicetaintrules": 37,
+    "/apis/storagemigration.k8s.io/v1/storageversionmigrations": 37,
+}
+# The feature is on if the server accepts `spec` and its answer contains `word`. `path` is below /api or /apis.
+Feature = collections.namedtuple("Feature", "gate since path spec word name", defaults=["x"])
+
+
+def pod(gate, since, word, container=None, **spec):
+    return Feature(gate, since, "v1" + NS + "pods", {"containers": [{**BOX, **(container or {})}], **spec}, word)
+
+
+def device(gate, since, **fields):
+    pool = {"name": "p", "generation": 1, "resourceSliceCount": 1}
+    spec = {"driver": "d.io", "pool": pool, "allNodes": True, "devices": [{"name": "d", **fields}]}
+    return Feature(gate, since, "resource.k8s.io/v1/resourceslices", spec, next(iter(fields)))
+
+
+def autoscaler(gate, since, word, **spec):
+    path = "autoscaling/v2" + NS + "horizontalpodautoscalers"
+    return Feature(gate, since, path, {"scaleTargetRef": TARGET, "maxReplicas": 2, **spec}, word)
+
+
+def rules(action):
+    return {"restartPolicy": "Never", "restartPolicyRules": [{"action": action, "exitCodes": EXIT}]}
+
+
+def projection(**source):
+    return [{"name": "v", "projected": {"sources": [source]}}]
+
+
+FILE_KEY = {"name": "A", "valueFrom": {"fileKeyRef": {"volumeName": "v", "path": "f", "key": "A"}}}
+EXTERNAL = {"type": "External", "external": {"metric": {"name": "m"}, "target": {"type": "Value", "value": "1"}}}
+HOST_BITS = {"podSelector": {}, "ingress": [{"from": [{"ipBlock": {"cidr": "10.1.2.3/8"}}]}]}
+FEATURES = [
+    pod("HostnameOverride", 35, "hostnameOverride", hostnameOverride="h"),
+    pod("ContainerRestartRules", 35, "Never", rules("Restart")),
+    pod("RestartAllContainersOnContainerExits", 36, "RestartAllContainers", rules("RestartAllContainers")),
+    pod("EnvFiles", 35, "fileKeyRef", {"env": [FILE_KEY]}, volumes=[{"name": "v", "emptyDir": {}}]),
+    pod(
+        "ImageVolume",
+        35,
+        "/mounted",
+        {"volumeMounts": [{"name": "v", "mountPath": "/mounted"}]},
+        volumes=[{"name": "v", "image": {"reference": "i"}}],
+    ),
+    pod(None, 37, "clusterTrustBundle", volumes=projection(clusterTrustBundle={"name": "b", "path": "p"})),
+    pod(
+        None,
+        37,
+        "podCertificate",
+        volumes=projection(podCertificate={"signerName": "a.io/b", "keyType": "ED25519", "keyPath": "k"}),
+    ),
+    pod(None, 37, "MountOption", securityContext={"seLinuxChangePolicy": "MountOption"}),
+    pod(
+        None,
+        37,
+        '"resources": {"limits": {"cpu": "3"}, "requests": {"cpu": "3"}}',
+        {"resources": {"limits": {"cpu": "2"}}},
+        resources={"requests": {"cpu": "3"}},
+    ),
+    device("DRADeviceTaints", 36, taints=[{"key": "k", "effect": "NoSchedule"}]),
+    device("DRAConsumableCapacity", 36, allowMultipleAllocations=True),
+    device("DRADeviceBindingConditions", 36, bindsToNode=True),
+    device("DRAPartitionableDevices", 36, consumesCounters=[{"counterSet": "s", "counters": {"c": {"value": "1"}}}]),
+    autoscaler("HPAConfigurableTolerance", 35, "tolerance", behavior={"scaleUp": {"tolerance": "0.2"}}),
+    autoscaler("HPAScaleToZero", 37, "minReplicas", minReplicas=0, metrics=[EXTERNAL]),
+    autoscaler("HPAGeneration", 37, '"generation": 1'),
+    Feature(
+        "MaxUnavailableStatefulSet",
+        37,
+        "apps/v1" + NS + "statefulsets",
+        {"selector": {"matchLabels": LABELS}, "template": TEMPLATE},
+        '"maxUnavailable": 1',
+    ),
+    Feature("RelaxedServiceNameValidation", 36, "v1" + NS + "services", {"clusterIP": "None"}, "1st", "1st"),
+    Feature(None, 37, "storage.k8s.io/v1/csidrivers", {}, "preventPodSchedulingIfMissing"),
+]
+
+
+class Test:
+    def __init__(self):
+        self.cluster = cluster_from_arguments(__doc__)
+        self.upstream = isinstance(self.cluster, UpstreamCluster)
+        self.flags, self.newest = self.cluster.flags, 37
+        if self.upstream:
+            text = subprocess.check_output([self.cluster.programs / "kube-apiserver", "--version"], text=True)
+            self.newest = int(text.split(".")[1])
+
+    def start(self, minor, gates=""):
+        """Starts with an empty datastore."""
+        self.cluster.stop()
+        flags = [f"--emulated-version=1.{minor}"] + [f"--feature-gates={gates}"] * bool(gates)
+        if self.upstream:
+            shutil.rmtree(self.cluster.data / "etcd", ignore_errors=True)
+            self.cluster.start(*flags)
+        else:
+            self.cluster.flags = self.flags + ["--datastore=memory"] + flags
+            self.cluster.start()
+        self.cluster.expect(201, "POST", "/api/v1" + NS + "serviceaccounts", {"metadata": {"name": "default"}})
+
+    def send(self, method, path, body=None):
+        """Returns the answer without its managedFields, or None if the request is refused as invalid."""
+        path = ("/api/" if path.startswith("v1/") else "/apis/") + path
+        status, answer = self.cluster.request(method, path, body)
+        check(status < 300 or status == 422, f"{method} {path}: {status} {answer}")
+        answer["metadata"].pop("managedFields", None)
+        return answer if status < 300 else None
+
+    def has(self, feature):
+        answer = self.send(
+            "POST", feature.path + "?dryRun=All", {"metadata": {"name": feature.name}, "spec": feature.spec}
+        )
+        return feature.word in json.dumps(answer, sort_keys=True)
+
+    def is_strict(self):
+        path = "networking.k8s.io/v1" + NS + "networkpolicies?dryRun=All"
+        return not self.send("POST", path, {"metadata": {"name": "x"}, "spec": HOST_BITS})
+
+    def can_resize_suspended_job(self):
+        def spec(**container):
+            return {
+                "suspend": True,
+                "template": {"spec": {"restartPolicy": "Never", "containers": [{**BOX, **container}]}},
+            }
+
+        path = "batch/v1" + NS + "jobs"
+        self.send("POST", path, {"metadata": {"name": "j"}, "spec": spec()})
+        return bool(self.send("PATCH", path + "/j", {"spec": spec(resources={"limits": {"cpu": "1"}})}))
+
+    def version(self, minor):
+        if minor > self.newest:
+            return
+        self.start(minor)
+        version = self.cluster.expect(200, "GET", "/version")
+        check(version["emulationMinor"] == str(minor), version)
+        for path, since in KINDS.items():
+            self.cluster.expect(200 if minor >= since else 404, "GET", path)
+        wrong = [feature.word for feature in FEATURES if self.has(feature) != (minor >= feature.since)]
+        check(not wrong, f"wrong in 1.{minor}: {wrong}")
+        check(self.is_strict() == (minor >= 36), "host bits in a CIDR")
+        check(self.can_resize_suspended_job() == (minor >= 36), "the resources of a suspended Job")
+        if self.upstream and minor != self.newest:
+            return  # upstream keeps the schema and the version of its binary
+        check(version["minor"] == str(minor) and version["gitVersion"].startswith(f"v1.{minor}."), version)
+        schemas = self.cluster.expect(200, "GET", "/openapi/v3/api/v1")["components"]["schemas"]
+        for field, value, versions in (
+            ("workloadRef", {}, [35]),
+            ("schedulingGroup", {}, [36, 37]),
+            ("evictionResponders", [], [37]),
+        ):
+            check((field in schemas["io.k8s.api.core.v1.PodSpec"]["properties"]) == (minor in versions), field)
+            body = {"metadata": {"name": "x"}, "spec": {"containers": [BOX], field: value}}
+            path = "/api/v1" + NS + "pods?dryRun=All&fieldValidation=Strict"
+            self.cluster.expect(201 if minor in versions else 400, "POST", path, body)
+
+    def gates(self, minor, enabled):
+        """Switches every gate of FEATURES that has the other value in that version, and is not locked there."""
+        if minor > self.newest:
+            return
+        locked = {
+            36: ["ImageVolume"],
+            37: ["ImageVolume", "HostnameOverride", "HPAConfigurableTolerance", "RelaxedServiceNameValidation"],
+        }
+        absent = ["HPAGeneration"] * (minor < 37) + ["RestartAllContainersOnContainerExits"] * (minor < 35)
+        chosen = [f for f in FEATURES if f.gate and f.gate not in locked.get(minor, []) + absent]
+        chosen = [f for f in chosen if (minor >= f.since) != enabled]
+        names = [f.gate for f in chosen] + ["StrictIPCIDRValidation"]
+        self.start(minor, ",".join(f"{name}={str(enabled).lower()}" for name in names))
+        wrong = [feature.gate for feature in chosen if self.has(feature) != enabled]
+        check(not wrong and self.is_strict() == enabled, f"not switched in 1.{minor}: {wrong}")
+
+    def bad_flags_are_refused(self):
+        if self.upstream:
+            return
+        for flags, message in (
+            ("--emulated-version 1.33", "expected a Kubernetes version from 1.34 to 1.37"),
+            ("--feature-gates Bogus=true", "Kubernetes 1.36 has no feature gate Bogus"),
+            ("--feature-gates CBORServingAndStorage=true", "cannot be switched and stays disabled"),
+        ):
+            self.cluster.stop()
+            command = [self.cluster.skiff, "server", "-d", self.cluster.data, *self.flags, "--datastore=memory"]
+            done = subprocess.run(command + flags.split(), capture_output=True, text=True, timeout=60)
+            check(done.returncode != 0 and message in done.stderr, done.stderr)
+
+
+def main():
+    harness.fetch_kubectl()
+    harness.enter_namespace()
+    test = Test()
+    steps = [harness.named(f"version_1_{minor}", lambda minor=minor: test.version(minor)) for minor in range(34, 38)]
+    steps += [
+        harness.named("gates_enabled_in_1_34", lambda: test.gates(34, True)),
+        harness.named("gates_disabled_in_1_37", lambda: test.gates(37, False)),
+        test.bad_flags_are_refused,
+    ]
+    return harness.run_steps("emulated_versions", steps, test.cluster)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
