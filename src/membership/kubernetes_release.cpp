@@ -128,6 +128,11 @@ Result<bool> is_new_cluster(const store::Store& store) {
   return namespaces.empty();
 }
 
+Result<void> apply_emulation(const api::Emulation& target) {
+  const Result<void> selected = api::emulate(target);
+  return selected ? selected : annotate(selected.error(), "--feature-gates");
+}
+
 Task<Result<void>> move_cluster(Env env, store::Store* store, std::string server,
                                 api::Emulation target) {
   for (bool logged = false;; co_await env.clock->sleep_for(100ms)) {
@@ -178,15 +183,14 @@ Task<Result<void>> select_release(Env env, store::Store* store,
   SKIFF_CO_TRY(target.gates, api::parse_gate_settings(options->feature_gates));
   if (!options->emulated_version.empty()) {
     SKIFF_CO_TRY(target.release, api::parse_release(options->emulated_version));
+    SKIFF_CO_CHECK(apply_emulation(target));  // a wrong gate must not leave the cluster moved
     SKIFF_CO_TRY(const bool stays, needs_no_move(*store, options->node_name, target.release));
     if (!stays) {
       auto moving = move_cluster(env, store, options->node_name, target);
       SKIFF_CO_CHECK(co_await std::move(moving));
     }
   }
-  const Result<void> selected = api::emulate(target);
-  if (!selected) co_return annotate(selected.error(), "--feature-gates");
-  co_return Result<void>();
+  co_return apply_emulation(target);
 }
 
 }  // namespace skiff::membership

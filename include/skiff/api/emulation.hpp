@@ -31,10 +31,10 @@ Result<GateSettings> parse_gate_settings(std::string_view text);
 // Fails with bad_request and the reason unless the gate can have that value in `release`.
 Result<void> check_gate(Release release, std::string_view name, bool enabled);
 
-// Changes release(), the schema tables and the feature gates, or fails as check_gate() does and
-// changes nothing. A server calls this before it creates its registry. Schema pointers from before
-// the call stay valid, but describe the earlier release and must not be used to validate or
-// default.
+// Changes release(), the schema tables and the feature gates, or changes nothing and fails as
+// check_gate() does, or because one gate needs another. A server calls this before it creates its
+// registry. Schema pointers from before the call stay valid, but describe the earlier release and
+// must not be used to validate or default.
 Result<void> emulate(const Emulation& emulation);
 
 // Whether `release` has a built-in resource.

@@ -129,6 +129,10 @@ Result<void> check_gate(Release release, std::string_view name, bool enabled) {
 Result<void> emulate(const Emulation& emulation) {
   for (const auto& [name, enabled] : emulation.gates)
     SKIFF_CHECK(check_gate(emulation.release, name, enabled));
+  for (const auto& [gate, needed] : kGateDependencies) {
+    if (is_enabled_in(emulation, gate) && !is_enabled_in(emulation, needed))
+      return bad_request("feature gate " + std::string(gate) + " needs " + std::string(needed));
+  }
   const Selection* before = selected.load(std::memory_order_acquire);
   const Emulation current = before ? before->emulation : Emulation();
   if (current.release == emulation.release && current.gates == emulation.gates) return {};

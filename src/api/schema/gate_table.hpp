@@ -21,6 +21,12 @@ struct FeatureGate {
   Support support = Support::fixed;
 };
 
+// The first gate of each pair cannot be enabled without the second.
+inline constexpr std::string_view kGateDependencies[][2] = {
+    {"DRADeviceTaintRules", "DRADeviceTaints"},
+    {"RestartAllContainersOnContainerExits", "ContainerRestartRules"},
+};
+
 // Sorted by name.
 inline constexpr FeatureGate kFeatureGates[] = {
     {"APIResponseCompression", "++++"},

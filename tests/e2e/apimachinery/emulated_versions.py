@@ -19,6 +19,7 @@ EXIT = {"operator": "In", "values": [1]}
 LABELS = {"a": "b"}
 TEMPLATE = {"metadata": {"labels": LABELS}, "spec": {"containers": [BOX]}}
 TARGET = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "d"}
+SLICE = {"driver": "d.io", "pool": {"name": "p", "generation": 1, "resourceSliceCount": 1}, "allNodes": True}
 KINDS = {
     "/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicies": 36,
     "/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicybindings": 36,
@@ -36,8 +37,7 @@ def pod(gate, since, word, container=None, **spec):
 
 
 def device(gate, since, **fields):
-    pool = {"name": "p", "generation": 1, "resourceSliceCount": 1}
-    spec = {"driver": "d.io", "pool": pool, "allNodes": True, "devices": [{"name": "d", **fields}]}
+    spec = {**SLICE, "devices": [{"name": "d", **fields}]}
     return Feature(gate, since, "resource.k8s.io/v1/resourceslices", spec, next(iter(fields)))
 
 
@@ -87,7 +87,13 @@ FEATURES = [
     device("DRADeviceTaints", 36, taints=[{"key": "k", "effect": "NoSchedule"}]),
     device("DRAConsumableCapacity", 36, allowMultipleAllocations=True),
     device("DRADeviceBindingConditions", 36, bindsToNode=True),
-    device("DRAPartitionableDevices", 36, consumesCounters=[{"counterSet": "s", "counters": {"c": {"value": "1"}}}]),
+    Feature(
+        "DRAPartitionableDevices",
+        36,
+        "resource.k8s.io/v1/resourceslices",
+        {**SLICE, "sharedCounters": [{"name": "s", "counters": {"c": {"value": "1"}}}]},
+        "sharedCounters",
+    ),
     autoscaler("HPAConfigurableTolerance", 35, "tolerance", behavior={"scaleUp": {"tolerance": "0.2"}}),
     autoscaler("HPAScaleToZero", 37, "minReplicas", minReplicas=0, metrics=[EXTERNAL]),
     autoscaler("HPAGeneration", 37, '"generation": 1'),
@@ -184,8 +190,13 @@ class Test:
         if minor > self.newest:
             return
         locked = {
-            36: ["ImageVolume"],
-            37: ["ImageVolume", "HostnameOverride", "HPAConfigurableTolerance", "RelaxedServiceNameValidation"],
+            37: [
+                "DRADeviceTaints",
+                "ImageVolume",
+                "HostnameOverride",
+                "HPAConfigurableTolerance",
+                "RelaxedServiceNameValidation",
+            ]
         }
         absent = ["HPAGeneration"] * (minor < 37) + ["RestartAllContainersOnContainerExits"] * (minor < 35)
         chosen = [f for f in FEATURES if f.gate and f.gate not in locked.get(minor, []) + absent]
