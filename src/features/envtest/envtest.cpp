@@ -256,12 +256,9 @@ int envtest_main(std::vector<std::string> args) {
       return fail_program("skiff envtest", created.error().message);
     }
   }
-  if (version.empty()) {
-    fs::remove(directory / kReleaseFile, ec);
-  } else if (const auto written =
-                 files::write_public((directory / kReleaseFile).string(), version + "\n");
-             !written) {
-    return fail_program("skiff envtest", written.error().message);
+  if (const auto before = release_of_directory(directory / "etcd"); !before || *before != version) {
+    const auto written = files::write_public((directory / kReleaseFile).string(), version + "\n");
+    if (!written) return fail_program("skiff envtest", written.error().message);
   }
   std::printf("%s\n", directory.c_str());
   return 0;

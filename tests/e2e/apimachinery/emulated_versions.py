@@ -173,6 +173,10 @@ class Test:
         check(self.can_resize_suspended_job() == (minor >= 36), "the resources of a suspended Job")
         if self.upstream and minor != self.newest:
             return  # upstream keeps the schema and the version of its binary
+        for address in "010.1.2.3", "::ffff:10.1.2.3":
+            body = {"metadata": {"name": "x"}, "spec": {"containers": [BOX], "dnsConfig": {"nameservers": [address]}}}
+            accepted = bool(self.send("POST", "v1" + NS + "pods?dryRun=All", body))
+            check(accepted == (self.upstream and minor < 36), address)
         check(version["minor"] == str(minor) and version["gitVersion"].startswith(f"v1.{minor}."), version)
         schemas = self.cluster.expect(200, "GET", "/openapi/v3/api/v1")["components"]["schemas"]
         for field, value, versions in (
