@@ -2,8 +2,8 @@
 // docs/decisions/0090-emulated-versions.md. The functions may be called on any thread.
 #pragma once
 
-#include <array>
 #include <map>
+#include <memory>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -64,8 +64,9 @@ const T& instance_for_release() {
   return instance;
 }
 template <class T, std::size_t... kReleases>
-const T& instance_for_release(std::size_t index, std::index_sequence<kReleases...>) {
-  static constexpr std::array kInstances{&instance_for_release<T, kReleases>...};
+const T& select_instance(std::size_t index, std::index_sequence<kReleases...>) {
+  using Getter = const T& (*)();
+  static constexpr Getter kInstances[] = {&instance_for_release<T, kReleases>...};
   return kInstances[index]();
 }
 }  // namespace detail
@@ -74,8 +75,7 @@ const T& instance_for_release(std::size_t index, std::index_sequence<kReleases..
 // at its first use in that release and lives for the whole program.
 template <class T>
 const T& per_release() {
-  return detail::instance_for_release<T>(index_of(release()),
-                                         std::make_index_sequence<kReleaseCount>());
+  return detail::select_instance<T>(index_of(release()), std::make_index_sequence<kReleaseCount>());
 }
 
 }  // namespace skiff::api

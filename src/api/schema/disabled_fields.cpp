@@ -31,7 +31,8 @@ void drop_image_volumes(Value& value) {
 
 // The policy Always of an init container belongs to an older feature, sidecars.
 bool has_init_restart_policy(corev1::Container container) {
-  return container.has_restart_policy() && container.restart_policy() != "Always";
+  return container.has_restart_policy() &&
+         container.restart_policy() != corev1::ContainerRestartPolicy::kAlways;
 }
 
 bool has_restart_policy(const Value& value) {
