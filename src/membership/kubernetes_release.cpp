@@ -135,7 +135,9 @@ Result<void> apply_emulation(const api::Emulation& target) {
 
 Task<Result<void>> move_cluster(Env env, store::Store* store, std::string server,
                                 api::Emulation target) {
-  for (bool logged = false;; co_await env.clock->sleep_for(100ms)) {
+  bool logged = false;
+  for (bool retry = false;; retry = true) {
+    if (retry) co_await env.clock->sleep_for(100ms);
     const Result<store::Revision> current = co_await store->barrier();
     if (!current) {
       if (!std::exchange(logged, true))

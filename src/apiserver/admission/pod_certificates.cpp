@@ -7,6 +7,7 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/views/certificates.hpp"
+#include "skiff/apiserver/attributes.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/certificate.hpp"
 #include "skiff/pki/stub_request.hpp"

@@ -11,7 +11,7 @@ using api::certificatesv1::ClusterTrustBundle;
 using api::certificatesv1::PodCertificateRequest;
 
 constexpr std::string_view kServingSigner = "kubernetes.io/kube-apiserver-serving";
-constexpr Duration kPodCertificateRequestTtl = 15min;
+constexpr std::chrono::minutes kPodCertificateRequestTtl{15};
 
 class TrustBundlePublisher final : public LoopController {
  public:
