@@ -14,6 +14,7 @@ int main(int argc, char** argv) {
       skiff::history::make_feature,
       skiff::ingress::make_feature,
       skiff::backup::make_feature,
+      skiff::migrate::make_feature,
       skiff::envtest::make_feature,
       skiff::simulated::make_feature,
       skiff::manifests::make_feature,

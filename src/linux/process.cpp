@@ -117,8 +117,8 @@ constexpr const char* kEmbeddedProgramName = "skiff";
   return pid;
 }
 
-Result<pid_t> spawn_child(int program_mount, const std::vector<std::string>& argv, const int (&stdio)[3],
-                         const std::string& cgroup) {
+Result<pid_t> spawn_child(int program_mount, const std::vector<std::string>& argv,
+                          const int (&stdio)[3], const std::string& cgroup) {
   std::vector<char*> arguments;
   for (const auto& a : argv) arguments.push_back(const_cast<char*>(a.c_str()));
   arguments.push_back(nullptr);

@@ -9,12 +9,9 @@
 
 #include "skiff/api/schema.hpp"
 #include "skiff/api/value.hpp"
+#include "skiff/apiserver/protobuf_body.hpp"
 
 namespace skiff::apiserver::protobuf {
-
-// Decodes a whole body (magic, envelope and object) into the equivalent JSON document. Fails with
-// bad_request for malformed input and unknown kinds.
-Result<api::Value> parse_body(std::string_view bytes);
 
 // One message of `type`.
 Result<api::Value> parse_message(const api::Type& type, std::string_view bytes);

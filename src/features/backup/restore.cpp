@@ -9,6 +9,7 @@
 
 #include "encrypted_snapshot.hpp"
 #include "s3_upload.hpp"
+#include "skiff/backup/staging_directory.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
@@ -26,39 +27,6 @@ namespace {
 namespace fs = std::filesystem;
 using store::Revision;
 using store::SnapshotInfo;
-
-// The staging directory. Cleanup removes it, and the data directory if that was created only for
-// it.
-class StagingDirectory {
- public:
-  explicit StagingDirectory(const std::string& data_dir)
-      : data_dir_(data_dir), path_(data_dir + "/restoring") {}
-  ~StagingDirectory() {
-    std::error_code ec;
-    fs::remove_all(path_, ec);
-    if (created_data_dir_) fs::remove(data_dir_, ec);  // only when it is empty
-  }
-  StagingDirectory(const StagingDirectory&) = delete;
-  StagingDirectory& operator=(const StagingDirectory&) = delete;
-
-  Result<void> make() {
-    std::error_code ec;
-    created_data_dir_ = fs::create_directories(data_dir_, ec);
-    if (ec) return errno_error(ec.value(), data_dir_);
-    fs::permissions(data_dir_, fs::perms::owner_all, ec);
-    fs::remove_all(path_, ec);  // left by a killed restore
-    fs::create_directory(path_, ec);
-    if (ec) return errno_error(ec.value(), path_);
-    fs::permissions(path_, fs::perms::owner_all, ec);
-    return {};
-  }
-  const std::string& path() const noexcept { return path_; }
-
- private:
-  std::string data_dir_;
-  std::string path_;
-  bool created_data_dir_ = false;
-};
 
 // A snapshot whose checksums were verified.
 struct VerifiedSnapshot {

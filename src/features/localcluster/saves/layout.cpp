@@ -68,7 +68,7 @@ bool is_unsaved(std::string_view path) {
 }
 
 // Whether a link, device or pipe may be here.
-bool allows_special_file(const TreeEntry& entry, const std::string& directory) {
+bool allows_special_file(const sys::TreeEntry& entry, const std::string& directory) {
   if (is_covered(kPodData, entry.path)) return true;
   const std::string_view in_node = path_in_node(entry.path);
   if (constexpr std::string_view kLinks = "kubelet/pod-logs/"; in_node.starts_with(kLinks)) {
@@ -91,18 +91,18 @@ bool describes_save(std::string_view path) {
 
 bool outlives_reset(std::string_view name) { return is_covered(kKeptByReset, name); }
 
-Result<Transfer> saved_files(const TreeEntry& entry) {
-  if (is_unsaved(entry.path)) return Transfer::skip;
-  if (is_covered(kImmutable, entry.path)) return Transfer::share;
-  if (!S_ISLNK(entry.mode) || allows_special_file(entry, "")) return Transfer::copy;
+Result<sys::Transfer> saved_files(const sys::TreeEntry& entry) {
+  if (is_unsaved(entry.path)) return sys::Transfer::skip;
+  if (is_covered(kImmutable, entry.path)) return sys::Transfer::share;
+  if (!S_ISLNK(entry.mode) || allows_special_file(entry, "")) return sys::Transfer::copy;
   const std::string_view in_node = path_in_node(entry.path);
-  if (in_node.starts_with("kubelet/")) return Transfer::skip;  // leads into /run
+  if (in_node.starts_with("kubelet/")) return sys::Transfer::skip;  // leads into /run
   constexpr const char* kUsersLinks[] = {"manifests/*", "preload/*", "root/*", "static-pods/*"};
-  if (is_covered(kUsersLinks, in_node)) return Transfer::copy;
+  if (is_covered(kUsersLinks, in_node)) return sys::Transfer::copy;
   return invalid(entry.path + " is a symbolic link, so a copy would use the same files");
 }
 
-Result<void> check_portable(const TreeEntry& entry, const std::string& directory) {
+Result<void> check_portable(const sys::TreeEntry& entry, const std::string& directory) {
   const bool expected = describes_save(entry.path) ? S_ISREG(entry.mode) : !is_unsaved(entry.path);
   if (!expected) return invalid(entry.path + " is not a part of a saved cluster");
   if (S_ISREG(entry.mode) || S_ISDIR(entry.mode) || allows_special_file(entry, directory))
@@ -110,7 +110,7 @@ Result<void> check_portable(const TreeEntry& entry, const std::string& directory
   return invalid(entry.path + " is a link or special file where nodes write their own files");
 }
 
-bool adapt_xattrs(TreeEntry& entry, bool rootless) {
+bool adapt_xattrs(sys::TreeEntry& entry, bool rootless) {
   constexpr const char* kLayers[] = {"node-*/images/layers/*"};
   bool complete = true;
   for (auto& [name, value] : std::exchange(entry.xattrs, {})) {

@@ -5,7 +5,7 @@
 #include <string>
 #include <string_view>
 
-#include "saves/tree.hpp"
+#include "skiff/linux/tree_copy.hpp"
 
 namespace skiff::localcluster {
 
@@ -16,17 +16,17 @@ bool describes_save(std::string_view path);
 
 // For copying a cluster to a save, and back. Skips keys, the database, and what a start creates
 // again, and shares images. Fails for a link that would make two clusters use the same files.
-Result<Transfer> saved_files(const TreeEntry& entry);
+Result<sys::Transfer> saved_files(const sys::TreeEntry& entry);
 
 // For the entries of node-1 that a reset keeps, apart from its keys: backups and records.
 bool outlives_reset(std::string_view name);
 
 // Fails unless `entry` is a part of a save that cannot lead a node's own writes and deletions out
 // of the cluster's directory, which is `directory` on the nodes ("": not known yet).
-Result<void> check_portable(const TreeEntry& entry, const std::string& directory);
+Result<void> check_portable(const sys::TreeEntry& entry, const std::string& directory);
 
 // Gives the overlayfs attributes of image layers the prefix that the importing user's nodes read.
 // Returns false if it had to remove other attributes that need root.
-bool adapt_xattrs(TreeEntry& entry, bool rootless);
+bool adapt_xattrs(sys::TreeEntry& entry, bool rootless);
 
 }  // namespace skiff::localcluster

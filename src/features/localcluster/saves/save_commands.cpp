@@ -8,6 +8,7 @@
 
 #include "commands.hpp"
 #include "node_config.hpp"
+#include "saves/cluster_root.hpp"
 #include "saves/copy_settings.hpp"
 #include "saves/layout.hpp"
 #include "saves/pod_readiness.hpp"
@@ -111,7 +112,7 @@ Result<SavedCluster> stage_file(const std::string& path, const Staging& staging,
   const UniqueFd file(::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
   if (!file) return errno_error(errno, "failed to open the file");
   SKIFF_CHECK(files::make_private_directory(staging.file(kStagedCluster)));
-  const auto admit = [&, rootless = ::geteuid() != 0](TreeEntry& entry) -> Result<bool> {
+  const auto admit = [&, rootless = ::geteuid() != 0](sys::TreeEntry& entry) -> Result<bool> {
     SKIFF_CHECK(check_portable(entry, directory));
     const bool is_whiteout = S_ISCHR(entry.mode) && entry.device == makedev(0, 0);
     if ((S_ISCHR(entry.mode) || S_ISBLK(entry.mode)) && !is_whiteout) {
@@ -331,9 +332,9 @@ Result<int> export_cluster(const SaveArguments& a) {
   saved.settings = copy.settings;
   backup::remove_tokens(saved.state);
   SKIFF_CHECK(saved.write());
-  const auto portable = [](const TreeEntry& entry) -> Result<Transfer> {
+  const auto portable = [](const sys::TreeEntry& entry) -> Result<sys::Transfer> {
     SKIFF_CHECK(check_portable(entry, ""));
-    return Transfer::copy;
+    return sys::Transfer::copy;
   };
   SKIFF_CHECK(
       run_as_cluster_root([&] { return write_archive(saved.directory, portable, file.fd()); }));

@@ -5,6 +5,7 @@
 
 #include <cstdio>
 
+#include "saves/cluster_root.hpp"
 #include "saves/freeze.hpp"
 #include "saves/layout.hpp"
 #include "skiff/base/atomic_file.hpp"
@@ -68,12 +69,12 @@ Result<void> check_can_be_saved(const cli::LocalCluster& cluster,
       "copy");
 }
 
-Result<Transfer> database_files(const TreeEntry& entry) {
+Result<sys::Transfer> database_files(const sys::TreeEntry& entry) {
   for (const char* path :
        {"state.db", "state.db-wal", "state.db-mark", "pki", "pki/encryption.keys"}) {
-    if (entry.path == path) return Transfer::copy;
+    if (entry.path == path) return sys::Transfer::copy;
   }
-  return Transfer::skip;
+  return sys::Transfer::skip;
 }
 
 bool has_usable_keys(const std::string& directory) {
@@ -100,8 +101,8 @@ Result<SavedCluster> SavedCluster::capture(const cli::LocalCluster& cluster, con
   const std::string database = staging.file("database");
   SKIFF_CHECK(while_frozen(cluster, [&] {
     return run_as_cluster_root([&]() -> Result<void> {
-      SKIFF_CHECK(copy_tree(cluster.file("node-1"), database, database_files));
-      return copy_tree(cluster.directory(), directory, saved_files);
+      SKIFF_CHECK(sys::copy_tree(cluster.file("node-1"), database, database_files));
+      return sys::copy_tree(cluster.directory(), directory, saved_files);
     });
   }));
   SKIFF_TRY(out.state, with_database<backup::ClusterState>(database, out.settings.server_flags,
@@ -143,14 +144,14 @@ Result<void> SavedCluster::write() const {
 }
 
 Result<void> SavedCluster::branch(const std::string& to) {
-  const auto all = [](const TreeEntry&) { return Transfer::share; };
-  SKIFF_CHECK(run_as_cluster_root([&] { return copy_tree(directory, to, all); }));
+  const auto all = [](const sys::TreeEntry&) { return sys::Transfer::share; };
+  SKIFF_CHECK(run_as_cluster_root([&] { return sys::copy_tree(directory, to, all); }));
   directory = to;
   return {};
 }
 
 Result<void> SavedCluster::restore_files(const std::string& staged) const {
-  return run_as_cluster_root([&] { return copy_tree(directory, staged, saved_files); });
+  return run_as_cluster_root([&] { return sys::copy_tree(directory, staged, saved_files); });
 }
 
 Result<PodNames> SavedCluster::restore_database(const std::string& staged,
@@ -173,19 +174,21 @@ Result<CarriedOver> carry_over(const cli::LocalCluster& cluster, const std::stri
   const bool keeps_keys = has_usable_keys(server + "/pki");
   if (!keeps_keys)
     std::fputs("warning: the cluster's keys are damaged; creating new ones\n", stderr);
-  const auto kept = [&](const TreeEntry& entry) {
+  const auto kept = [&](const sys::TreeEntry& entry) {
     // Without encryption.json, the server checks encryption at rest again.
     const bool is_key = entry.path == "kubeconfig" || entry.path == "pki" ||
                         (entry.path.starts_with("pki/") && entry.path != "pki/encryption.json");
-    return (is_key && keeps_keys) || outlives_reset(entry.path) ? Transfer::share : Transfer::skip;
+    return (is_key && keeps_keys) || outlives_reset(entry.path) ? sys::Transfer::share
+                                                                : sys::Transfer::skip;
   };
   if (::access(server.c_str(), F_OK) == 0) {
-    SKIFF_CHECK(run_as_cluster_root([&] { return copy_tree(server, staged + "/node-1", kept); }));
+    SKIFF_CHECK(
+        run_as_cluster_root([&] { return sys::copy_tree(server, staged + "/node-1", kept); }));
   }
-  const auto proxy = [](const TreeEntry& entry) {
-    return entry.path == "proxy.env" ? Transfer::share : Transfer::skip;
+  const auto proxy = [](const sys::TreeEntry& entry) {
+    return entry.path == "proxy.env" ? sys::Transfer::share : sys::Transfer::skip;
   };
-  SKIFF_CHECK(copy_tree(cluster.directory(), staged, proxy));
+  SKIFF_CHECK(sys::copy_tree(cluster.directory(), staged, proxy));
   if (!keeps_keys) return CarriedOver();
   const auto old = with_database<backup::ClusterState>(server, {}, backup::read_database);
   return CarriedOver{true, old ? std::optional(old->revision) : std::nullopt};

@@ -69,7 +69,7 @@ struct ArchiveOutput {
   }
 };
 
-Result<void> write_entry(archive* a, const TreeEntry& entry, int fd) {
+Result<void> write_entry(archive* a, const sys::TreeEntry& entry, int fd) {
   const std::unique_ptr<archive_entry, void (*)(archive_entry*)> header(archive_entry_new(),
                                                                         archive_entry_free);
   archive_entry* h = header.get();
@@ -111,9 +111,9 @@ Result<void> verify_checksum(int fd) {
   return checksum.trailer() == trailer ? Result<void>() : invalid("the file is corrupt");
 }
 
-Result<TreeEntry> entry_of(archive_entry* h) {
+Result<sys::TreeEntry> entry_of(archive_entry* h) {
   const auto text = [](const char* value) { return std::string(value == nullptr ? "" : value); };
-  TreeEntry entry;
+  sys::TreeEntry entry;
   entry.path = text(archive_entry_pathname(h));
   entry.same_as = text(archive_entry_hardlink(h));
   entry.mode = entry.same_as.empty() ? archive_entry_mode(h) : S_IFREG;
@@ -138,7 +138,7 @@ Result<TreeEntry> entry_of(archive_entry* h) {
 }
 
 // Blocks of zeros become holes.
-Result<void> extract_content(archive* a, const TreeEntry& entry, int fd) {
+Result<void> extract_content(archive* a, const sys::TreeEntry& entry, int fd) {
   const void* data = nullptr;
   std::size_t size = 0;
   for (la_int64_t offset = 0;;) {
@@ -156,7 +156,7 @@ Result<void> extract_content(archive* a, const TreeEntry& entry, int fd) {
 
 }  // namespace
 
-Result<void> write_archive(const std::string& root, const TreeFilter& filter, int fd) {
+Result<void> write_archive(const std::string& root, const sys::TreeFilter& filter, int fd) {
   ArchiveOutput output;
   output.fd = fd;
   const ArchiveHandle handle(archive_write_new(), archive_write_free);
@@ -169,7 +169,7 @@ Result<void> write_archive(const std::string& root, const TreeFilter& filter, in
       archive_write_open(a, &output, nullptr, ArchiveOutput::write, nullptr) != ARCHIVE_OK) {
     return libarchive_error(a, "failed to start the archive");
   }
-  SKIFF_CHECK(walk_tree(root, filter, std::bind_front(write_entry, a)));
+  SKIFF_CHECK(sys::walk_tree(root, filter, std::bind_front(write_entry, a)));
   if (archive_write_close(a) != ARCHIVE_OK) return libarchive_error(a, "failed to end the archive");
   return files::write_all(fd, output.checksum.trailer(), "the file");
 }
@@ -177,7 +177,7 @@ Result<void> write_archive(const std::string& root, const TreeFilter& filter, in
 Result<void> extract_archive(int fd, const std::string& root, const EntryCheck& admit) {
   SKIFF_CHECK(verify_checksum(fd));
   if (::mkdir(root.c_str(), 0700) != 0) return errno_error(errno, "failed to create " + root);
-  SKIFF_TRY(TreeWriter writer, TreeWriter::open(root));
+  SKIFF_TRY(sys::TreeWriter writer, sys::TreeWriter::open(root));
   const ArchiveHandle handle(archive_read_new(), archive_read_free);
   archive* a = handle.get();
   if (archive_read_support_filter_zstd(a) != ARCHIVE_OK ||
@@ -191,7 +191,7 @@ Result<void> extract_archive(int fd, const std::string& root, const EntryCheck& 
     if (status != ARCHIVE_OK && status != ARCHIVE_WARN) {
       return libarchive_error(a, "failed to read the archive");
     }
-    SKIFF_TRY(TreeEntry entry, entry_of(header));
+    SKIFF_TRY(sys::TreeEntry entry, entry_of(header));
     SKIFF_TRY(const bool wanted, admit(entry));
     if (!wanted) continue;
     SKIFF_CHECK(writer.add(entry, [&](int file) { return extract_content(a, entry, file); }));

@@ -4,16 +4,16 @@
 
 #include <string>
 
-#include "saves/tree.hpp"
+#include "skiff/linux/tree_copy.hpp"
 
 namespace skiff::localcluster {
 
 // Writes the entries of `root` that `filter` does not skip to `fd`.
-Result<void> write_archive(const std::string& root, const TreeFilter& filter, int fd);
+Result<void> write_archive(const std::string& root, const sys::TreeFilter& filter, int fd);
 
 // Verifies the checksum of the untrusted regular file `fd`, and extracts it into the new directory
 // `root`. `admit` may change or refuse each entry, and returns false to leave out a file.
-using EntryCheck = std::function<Result<bool>(TreeEntry& entry)>;
+using EntryCheck = std::function<Result<bool>(sys::TreeEntry& entry)>;
 Result<void> extract_archive(int fd, const std::string& root, const EntryCheck& admit);
 
 }  // namespace skiff::localcluster

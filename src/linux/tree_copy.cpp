@@ -1,30 +1,26 @@
-#include "saves/tree.hpp"
+#include "skiff/linux/tree_copy.hpp"
 
 #include <dirent.h>
 #include <fcntl.h>
 #include <linux/fs.h>
 #include <linux/limits.h>
 #include <sys/ioctl.h>
-#include <sys/prctl.h>
 #include <sys/sendfile.h>
 #include <sys/sysmacros.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
 #include <cerrno>
-#include <csignal>
 #include <memory>
 
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/system.hpp"
-#include "skiff/localcluster/namespace_init.hpp"
-#include "skiff/process/process.hpp"
 
-namespace skiff::localcluster {
+namespace skiff::sys {
 namespace {
 
-constexpr std::size_t kMaxTreeDepth = 1000;  // each level takes two descriptors and a stack frame
+constexpr std::size_t kMaxCopyDepth = 1000;  // each level takes two descriptors and a stack frame
 
 UniqueFd open_directory_at(int parent, const std::string& name) {
   return UniqueFd(::openat(parent, name.c_str(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
@@ -116,7 +112,7 @@ class TreeReader {
 
  private:
   Result<void> read_directory(int fd, const std::string& prefix, std::size_t depth) {
-    if (depth > kMaxTreeDepth) return invalid("failed to read " + prefix + ": nested too deeply");
+    if (depth > kMaxCopyDepth) return invalid("failed to read " + prefix + ": nested too deeply");
     std::vector<std::string> names;
     {
       const std::unique_ptr<DIR, int (*)(DIR*)> entries(
@@ -239,7 +235,7 @@ Result<void> TreeWriter::add(const TreeEntry& entry,
   const int parent = open_.back().fd.get();
   UniqueFd fd;
   if (S_ISDIR(entry.mode)) {
-    if (open_.size() > kMaxTreeDepth) return invalid(entry.path + " is nested too deeply");
+    if (open_.size() > kMaxCopyDepth) return invalid(entry.path + " is nested too deeply");
     if (::mkdirat(parent, name.c_str(), 0700) == 0) fd = open_directory_at(parent, name);
     if (!fd) return create_error(entry.path);
     open_.push_back({entry, std::move(fd)});
@@ -287,30 +283,4 @@ Result<void> copy_tree(const std::string& from, const std::string& to, const Tre
   return writer.finish();
 }
 
-Result<void> run_as_cluster_root(const std::function<Result<void>()>& work) {
-  process::raise_file_limit();
-  const IdMappings mappings = find_id_mappings();
-  if (!mappings.rootless) return work();
-  int ends[2];
-  if (::pipe2(ends, O_CLOEXEC | O_NONBLOCK) != 0)
-    return errno_error(errno, "failed to create a pipe");
-  const UniqueFd reader(ends[0]);
-  const UniqueFd writer(ends[1]);
-  std::fflush(nullptr);
-  const auto child = [&] {
-    ::prctl(PR_SET_PDEATHSIG, SIGKILL);
-    const Result<void> done = work();
-    // If this fails, the exit code still reports the error.
-    if (!done) (void)files::write_all(writer.get(), done.error().message, "a pipe");
-    return done ? 0 : 1;
-  };
-  SKIFF_TRY(const int code, run_as_namespace_root(mappings, 0, child));
-  if (code == 0) return {};
-  std::string message(64U << 10U, '\0');
-  const ssize_t size = ::read(reader.get(), message.data(), message.size());
-  if (size <= 0) return Error{Code::internal, "the process that copies the files was killed"};
-  message.resize(static_cast<std::size_t>(size));
-  return Error{Code::internal, message};
-}
-
-}  // namespace skiff::localcluster
+}  // namespace skiff::sys

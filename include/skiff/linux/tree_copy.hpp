@@ -13,7 +13,7 @@
 #include "skiff/base/result.hpp"
 #include "skiff/base/unique_fd.hpp"
 
-namespace skiff::localcluster {
+namespace skiff::sys {
 
 struct TreeEntry {
   std::string path;  // relative to the root, such as "a/b"
@@ -70,8 +70,4 @@ Result<void> walk_tree(const std::string& root, const TreeFilter& filter, const 
 // Copies the content of `from` into the directory `to`, which it creates if necessary.
 Result<void> copy_tree(const std::string& from, const std::string& to, const TreeFilter& filter);
 
-// Runs `work` with access to the files of all users of this user's clusters. Without root, that is
-// in a child process, so only the result comes back. The caller must be single-threaded.
-Result<void> run_as_cluster_root(const std::function<Result<void>()>& work);
-
-}  // namespace skiff::localcluster
+}  // namespace skiff::sys

@@ -1,0 +1,185 @@
+#include "add_ons.hpp"
+
+#include <algorithm>
+#include <set>
+
+#include "skiff/api/editors/core.hpp"
+#include "skiff/base/text.hpp"
+
+namespace skiff::migrate {
+namespace {
+
+namespace corev1 = api::corev1;
+
+constexpr std::string_view kSystem = "kube-system";
+// The names of k3s' manifest files, without those of the RuntimeClasses and of the role that lets
+// users read metrics, whose objects stay.
+constexpr std::string_view kReplacedAddons[] = {"auth-delegator",
+                                                "auth-reader",
+                                                "ccm",
+                                                "coredns",
+                                                "local-storage",
+                                                "metrics-apiservice",
+                                                "metrics-server-deployment",
+                                                "metrics-server-service",
+                                                "resource-reader",
+                                                "rolebindings",
+                                                "traefik"};
+
+// k3s' controllers annotate what they apply with the kind and the name of the object that it is
+// for.
+bool is_applied_for(const Object& object, std::string_view group_version_kind) {
+  return object.view().annotations()["objectset.rio.cattle.io/owner-gvk"] == group_version_kind;
+}
+
+// The name of the manifest file that the object came from, or "".
+std::string addon_of(const Object& object) {
+  if (!is_applied_for(object, "k3s.cattle.io/v1, Kind=Addon")) return "";
+  return object.view().annotations()["objectset.rio.cattle.io/owner-name"];
+}
+
+bool is_named(const Object& object, std::string_view plural, std::string_view name) {
+  return object.plural == plural && object.view().ns() == kSystem && object.view().name() == name;
+}
+
+bool is_of_traefik_release(const Object& object) {
+  const auto view = object.view();
+  if (object.is<corev1::Secret>() && view.ns() == kSystem && view.labels()["owner"] == "helm") {
+    return view.labels()["name"] == "traefik";
+  }
+  return view.annotations()["meta.helm.sh/release-name"] == "traefik" &&
+         view.annotations()["meta.helm.sh/release-namespace"] == kSystem;
+}
+
+// Whether the object configures Traefik in a way that the built-in Ingress controller cannot
+// follow.
+bool needs_traefik(const Object& object) {
+  const bool is_traefik_kind =
+      object.group == "traefik.io" || object.group == "traefik.containo.us";
+  return (is_traefik_kind && !is_of_traefik_release(object)) ||
+         is_named(object, "helmchartconfigs", "traefik");
+}
+
+// What k3s and the upstream components in it generate, and skiff creates again or does not need.
+bool is_generated(const Object& object) {
+  const auto view = object.view();
+  const std::string& name = view.name();
+  if (object.group == "k3s.cattle.io") return true;
+  if (is_applied_for(object, "helm.cattle.io/v1, Kind=HelmChart")) return true;
+  if (object.is("apps", "daemonsets")) {
+    return view.labels().contains("svccontroller.k3s.cattle.io/svcname");
+  }
+  if (object.is("apiregistration.k8s.io", "apiservices")) {
+    return view.labels().contains("kube-aggregator.kubernetes.io/automanaged");
+  }
+  if (object.is("networking.k8s.io", "ipaddresses")) {
+    return view.labels()["ipaddress.kubernetes.io/managed-by"] == "ipallocator.k8s.io";
+  }
+  if (view.ns() != kSystem) return false;
+  if (object.is("coordination.k8s.io", "leases")) {
+    return view.labels().contains("apiserver.kubernetes.io/identity") || name == "k3s" ||
+           name.starts_with("k3s-") || name == "kube-controller-manager" ||
+           name == "kube-scheduler";
+  }
+  if (object.is<corev1::Secret>()) {
+    return name == "k3s-serving" || name.ends_with(".node-password.k3s");
+  }
+  return is_named(object, "configmaps", "extension-apiserver-authentication");
+}
+
+bool is_always_kept(const Object& object) {
+  return object.is<corev1::Namespace>() || object.is<corev1::PersistentVolume>() ||
+         object.is<corev1::PersistentVolumeClaim>() || object.group == "apiextensions.k8s.io" ||
+         object.is("storage.k8s.io", "storageclasses");
+}
+
+// Adds the dependents of the objects in `uids`. The garbage collector would remove them too, but
+// their pods would start first.
+void add_dependents(const std::vector<Object>& objects, std::set<std::string>& uids) {
+  std::set<std::string> services;
+  for (const Object& object : objects) {
+    if (object.is<corev1::Service>() && uids.contains(object.view().uid())) {
+      services.insert(object.view().key().to_string());
+    }
+  }
+  const auto is_removed = [&](auto owner) { return uids.contains(owner.uid()); };
+  for (std::size_t before = 0; before != uids.size();) {
+    before = uids.size();
+    for (const Object& object : objects) {
+      const auto owners = object.view().metadata().owner_references();
+      const bool dependent = object.is<corev1::Endpoints>()
+                                 ? services.contains(object.view().key().to_string())
+                                 : !owners.empty() && std::ranges::all_of(owners, is_removed);
+      if (dependent && !is_always_kept(object)) uids.insert(object.view().uid());
+    }
+  }
+}
+
+// Returns true if that completes the object's deletion.
+bool remove_finalizers(Object& object, bool own_cloud_controller) {
+  const auto is_of_k3s = [&](const std::string& name) {
+    if (object.is<corev1::Node>()) {
+      return name == "wrangler.cattle.io/node" ||
+             name == "wrangler.cattle.io/managed-etcd-controller";
+    }
+    if (object.is<corev1::Service>()) {
+      return name == "svccontroller.k3s.cattle.io/daemonset" ||
+             (own_cloud_controller && name == "service.kubernetes.io/load-balancer-cleanup");
+    }
+    return object.group == "helm.cattle.io" && name == "wrangler.cattle.io/on-helm-chart-remove";
+  };
+  return object.edit_metadata().finalizers().erase_if(is_of_k3s) && object.view().deleting() &&
+         object.view().metadata().finalizers().empty();
+}
+
+// k3s' cloud controller sets the provider ID of the nodes.
+bool has_own_cloud_controller(const std::vector<Object>& objects) {
+  return std::ranges::none_of(objects, [](const Object& object) {
+    if (!object.is<corev1::Node>()) return false;
+    const std::string& provider = corev1::Node(object.document).spec().provider_id();
+    return !provider.empty() && !provider.starts_with("k3s://");
+  });
+}
+
+}  // namespace
+
+bool is_packaged_file(std::string_view name) {
+  if (name.starts_with("traefik-") && name.ends_with(".tgz")) return true;
+  if (name.ends_with(".yaml")) name.remove_suffix(5);
+  return name == "metrics-server" || name == "runtimes" ||
+         std::ranges::count(kReplacedAddons, name) != 0;
+}
+
+AddOns remove_add_ons(std::vector<Object>& objects) {
+  AddOns out;
+  const bool had_traefik =
+      std::ranges::any_of(objects, [](const Object& o) { return addon_of(o) == "traefik"; });
+  if (const auto user = std::ranges::find_if(objects, needs_traefik);
+      had_traefik && user != objects.end()) {
+    out.traefik_kept_for = user->to_string();
+  }
+  const bool removes_traefik = had_traefik && out.traefik_kept_for.empty();
+  const bool own_cloud_controller = has_own_cloud_controller(objects);
+  std::set<std::string> uids;
+  for (Object& object : objects) {
+    const std::string addon = addon_of(object);
+    out.had_local_storage |= addon == "local-storage";
+    out.has_custom_dns |= is_named(object, "configmaps", "coredns-custom");
+    if (is_always_kept(object)) continue;
+    const bool replaced = std::ranges::count(kReplacedAddons, addon) != 0 ||
+                          (removes_traefik && is_of_traefik_release(object));
+    if (!replaced && !is_generated(object) && !remove_finalizers(object, own_cloud_controller)) {
+      continue;
+    }
+    uids.insert(object.view().uid());
+    if (object.group == "apps" || object.plural == "helmcharts" || object.is<corev1::Service>()) {
+      out.removed.push_back(object.to_string());
+    }
+  }
+  add_dependents(objects, uids);
+  uids.erase("");
+  std::erase_if(objects, [&](const Object& object) { return uids.contains(object.view().uid()); });
+  return out;
+}
+
+}  // namespace skiff::migrate

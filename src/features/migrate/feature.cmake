@@ -1,0 +1,1 @@
+skiff_module(migrate FEATURE COLD MODULES backup LIBS skiff::sodium skiff::sqlite skiff::tls)

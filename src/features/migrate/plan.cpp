@@ -1,0 +1,216 @@
+#include "plan.hpp"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <filesystem>
+
+#include "add_ons.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/version.hpp"
+#include "skiff/api/views/networking.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/paths.hpp"
+#include "skiff/cli/yaml_file.hpp"
+#include "skiff/process/options.hpp"
+#include "volumes.hpp"
+
+namespace skiff::migrate {
+namespace {
+
+namespace corev1 = api::corev1;
+
+constexpr const char* kK3sRegistries = "/etc/rancher/k3s/registries.yaml";
+
+void add_section(Plan& plan, std::string heading, std::vector<std::string> lines) {
+  if (!lines.empty()) plan.report.push_back({std::move(heading), std::move(lines)});
+}
+
+Result<std::string> datastore_path(const Request& request, const K3sDirectory& k3s) {
+  if (!request.datastore.empty()) return request.datastore;
+  // A database beside an etcd member is from before the conversion to etcd.
+  if (k3s.has("server/db/etcd/member")) {
+    return bad_request(
+        "this server uses etcd; run \"k3s etcd-snapshot save\", and pass that file as --datastore");
+  }
+  if (k3s.has("server/db/state.db")) return k3s.path() + "/server/db/state.db";
+  return bad_request(
+      "this server has no database of its own; pass a snapshot of its etcd as --datastore. MySQL "
+      "and PostgreSQL cannot be imported");
+}
+
+Result<Decryption> load_decryption(const Request& request, const K3sDirectory& k3s) {
+  constexpr const char* kOwn = "server/cred/encryption-config.json";
+  std::string path = request.encryption_config;
+  if (path.empty() && !k3s.has(kOwn)) return Decryption();
+  if (path.empty()) path = k3s.path() + "/" + kOwn;
+  SKIFF_TRY(const api::Value configuration, cli::read_yaml_file(path));
+  Result<Decryption> keys = Decryption::from_configuration(configuration);
+  if (!keys) return annotate(keys.error(), path);
+  return keys;
+}
+
+// The views are valid until `objects` changes.
+std::vector<corev1::Node> nodes_of(const std::vector<Object>& objects) {
+  std::vector<corev1::Node> out;
+  for (const Object& object : objects) {
+    if (object.is<corev1::Node>()) out.emplace_back(object.document);
+  }
+  return out;
+}
+
+// Protobuf does not name fields, so those of a later release would be dropped unnoticed.
+Result<void> check_release(const std::vector<corev1::Node>& nodes) {
+  for (const corev1::Node node : nodes) {
+    const std::string& version = node.status().node_info().kubelet_version();  // v1.34.1+k3s1
+    const std::vector<std::string_view> parts = split(version, '.');
+    if (parts.size() < 2 || parse_integer(parts[1]) <= api::release().minor) continue;
+    return bad_request("node " + node.name() + " runs Kubernetes " + version +
+                       "; clusters newer than " + api::release().text() + " cannot be imported");
+  }
+  return {};
+}
+
+// Returns a view of null if this server runs no kubelet.
+Result<corev1::Node> find_own_node(const std::vector<corev1::Node>& nodes,
+                                   const std::string& name) {
+  if (name.empty()) return api::absent<corev1::Node>();
+  std::vector<std::string> names;
+  for (const corev1::Node node : nodes) {
+    if (node.name() == name) return node;
+    names.push_back(node.name());
+  }
+  return bad_request("the cluster has no node named " + name +
+                     "; set --node-name to one of: " + join(names, ", "));
+}
+
+void add_node_settings(const Request& request, Settings& settings) {
+  if (request.data_dir != cli::default_data_dir()) settings.values["data-dir"] = request.data_dir;
+  if (::access(kK3sRegistries, F_OK) == 0) settings.values.emplace("registries", kK3sRegistries);
+}
+
+Result<void> plan_nodes(Plan& plan) {
+  const std::vector<corev1::Node> nodes = nodes_of(plan.objects);
+  SKIFF_CHECK(check_release(nodes));
+  SKIFF_TRY(const corev1::Node own, find_own_node(nodes, plan.node_name));
+  plan.settings = translate_flags(k3s_flags_of(own));
+  if (!own.annotations().contains("k3s.io/node-args")) {
+    plan.settings.not_carried.emplace_back("all of them: k3s has not recorded this server's flags");
+  }
+  // k3s always tunnels by default, so the network may drop pod traffic that is routed directly.
+  if (nodes.size() > 1) plan.settings.values.emplace("pod-network", "vxlan");
+  std::vector<std::string> others;
+  for (const corev1::Node node : nodes) {
+    if (node.name() == plan.node_name) continue;
+    const std::string flags = join(translate_flags(k3s_flags_of(node)).to_flags(), " ");
+    others.push_back(node.name() + (flags.empty() ? "" : ", with " + flags));
+  }
+  add_section(plan, "Other nodes. On each, run skiff migrate --node-only, and join it",
+              std::move(others));
+  return {};
+}
+
+// The ranges are also known if the flags are not.
+void add_service_ranges(Plan& plan) {
+  using api::networkingv1::ServiceCIDR;
+  for (const Object& object : plan.objects) {
+    if (!object.is<ServiceCIDR>() || object.view().name() != "kubernetes") continue;
+    const std::string ranges =
+        join(api::to_vector(ServiceCIDR(object.document).spec().cidrs()), ",");
+    if (ranges != process::ServerOptions().service_cidr)
+      plan.settings.values["service-cidr"] = ranges;
+  }
+}
+
+void plan_volumes(const Request& request, Plan& plan) {
+  Volumes volumes = adopt_volumes(plan.objects, request.data_dir + "/storage");
+  std::vector<std::string> missing;
+  std::map<std::string, std::string> found;
+  for (const Volumes::Copied& volume : volumes.copied) {
+    if (volume.node != plan.node_name) continue;
+    if (!plan.volumes.contains(volume.name)) missing.push_back(volume.name);
+    found.insert(plan.volumes.extract(volume.name));
+  }
+  std::vector<std::string> unused;
+  for (const auto& [volume, entry] : plan.volumes) unused.push_back(entry);
+  plan.volumes = std::move(found);
+  add_section(plan, "Volumes whose data is missing. Their pods will not start", std::move(missing));
+  add_section(plan, "Directories that are not copied, because no volume of this node has them",
+              std::move(unused));
+  add_section(plan, "Volumes that are used where they are, and that skiff will never delete",
+              std::move(volumes.in_place));
+}
+
+void plan_add_ons(const Request& request, Plan& plan) {
+  AddOns add_ons = remove_add_ons(plan.objects);
+  add_section(plan, "Add-ons that skiff's built-in components replace", std::move(add_ons.removed));
+  std::vector<std::string> notes;
+  if (!add_ons.traefik_kept_for.empty()) {
+    plan.settings.append("disable", "ingress");
+    notes.push_back("Traefik stays in place of the built-in Ingress controller, because of " +
+                    add_ons.traefik_kept_for + ". Manage its release with helm");
+  }
+  if (add_ons.has_custom_dns) {
+    notes.emplace_back("the ConfigMap coredns-custom has no effect on the built-in DNS server");
+  }
+  add_section(plan, "Add-ons that need your attention", std::move(notes));
+  if (add_ons.had_local_storage) {
+    plan_volumes(request, plan);
+  } else {
+    plan.volumes.clear();  // they belong to a provisioner that the user has installed
+  }
+}
+
+Result<void> plan_cluster(const Request& request, const K3sDirectory& k3s, Writer writer,
+                          Plan& plan) {
+  SKIFF_TRY(plan.keys, k3s.read_keys());
+  SKIFF_TRY(const Decryption decryption, load_decryption(request, k3s));
+  SKIFF_TRY(const std::string path, datastore_path(request, k3s));
+  SKIFF_TRY(Datastore datastore, read_datastore(path, writer));
+  plan.revision = datastore.revision;
+  SKIFF_TRY(DecodedObjects decoded, decode_objects(std::move(datastore), decryption));
+  plan.objects = std::move(decoded.objects);
+  plan.unsupported = decoded.unsupported.size();
+  SKIFF_CHECK(plan_nodes(plan));
+  add_service_ranges(plan);
+  plan_add_ons(request, plan);
+  add_section(plan, "Objects that cannot be imported", std::move(decoded.unsupported));
+  return {};
+}
+
+std::vector<std::string> find_host_problems(const Plan& plan) {
+  std::vector<std::string> out;
+  std::error_code ec;
+  if (std::filesystem::is_directory(std::filesystem::symlink_status("/var/lib/kubelet", ec))) {
+    out.emplace_back(
+        "rename /var/lib/kubelet, or CSI drivers and device plugins will not find skiff");
+  }
+  if (const auto options = process::parse_server_options(plan.settings.to_flags()); !options) {
+    out.push_back("correct the settings: " + options.error().message);
+  }
+  return out;
+}
+
+}  // namespace
+
+Result<Plan> make_plan(const Request& request, const K3sDirectory& k3s, Writer writer) {
+  Plan plan;
+  plan.node_name = request.node_name.empty() ? k3s.node_name() : request.node_name;
+  SKIFF_TRY(plan.volumes, k3s.list_volumes());
+  if (plan.node_name.empty() && (request.node_only || !plan.volumes.empty())) {
+    return bad_request("failed to find the name of this node in " + k3s.path() +
+                       "/agent; set --node-name");
+  }
+  if (!request.node_only) SKIFF_CHECK(plan_cluster(request, k3s, writer, plan));
+  add_node_settings(request, plan.settings);
+  std::vector<std::string> copied;
+  for (const auto& [volume, entry] : plan.volumes) copied.push_back(entry);
+  add_section(plan, "Volumes that are copied to " + request.data_dir + "/storage",
+              std::move(copied));
+  add_section(plan, "Settings for skiff", plan.settings.to_flags());
+  add_section(plan, "Settings of k3s that are not carried over", plan.settings.not_carried);
+  add_section(plan, "Before you start skiff", find_host_problems(plan));
+  return plan;
+}
+
+}  // namespace skiff::migrate

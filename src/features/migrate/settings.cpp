@@ -1,0 +1,158 @@
+#include "settings.hpp"
+
+#include <algorithm>
+
+#include "skiff/base/text.hpp"
+#include "skiff/process/options.hpp"
+
+namespace skiff::migrate {
+namespace {
+
+bool is_one_of(std::string_view name, std::string_view names) {
+  return std::ranges::count(split(names, ' '), name) != 0;
+}
+
+// Flags that have the same name and meaning.
+constexpr std::string_view kSameScalars =
+    "advertise-address bind-address cluster-domain container-runtime-endpoint "
+    "image-credential-provider-bin-dir image-credential-provider-config service-node-port-range "
+    "write-kubeconfig";
+constexpr std::string_view kSameLists =
+    "cluster-cidr cluster-dns node-external-ip node-ip node-label node-taint service-cidr tls-san";
+// Flags whose effect the imported data or skiff's defaults have.
+constexpr std::string_view kWithoutEffect =
+    "config data-dir disable-cloud-controller node-name prefer-bundled-bin secrets-encryption "
+    "secrets-encryption-provider with-node-id";
+
+struct Translation {
+  std::string_view name;
+  std::string_view value;  // "": any, which is passed on
+  const char* skiff_name;
+  std::string_view skiff_value = "";
+};
+constexpr Translation kTranslations[] = {
+    {"debug", "true", "log-level", "debug"},
+    {"disable", "coredns", "disable", "dns"},
+    {"disable", "local-storage", "disable", "local-storage"},
+    {"disable", "metrics-server", "disable", "metrics-server"},
+    {"disable", "servicelb", "disable", "servicelb"},
+    {"disable", "traefik", "disable", "ingress"},
+    {"disable-default-registry-endpoint", "true", "default-registry", "none"},
+    {"disable-helm-controller", "true", "disable", "helm"},
+    {"disable-kube-proxy", "true", "disable", "proxy"},
+    {"disable-network-policy", "true", "disable", "network-policy"},
+    {"disable-scheduler", "true", "disable", "scheduler"},
+    {"etcd-snapshot-retention", "", "snapshot-retention"},
+    {"flannel-backend", "host-gw", "pod-network", "plain"},
+    {"flannel-backend", "none", "pod-network", "cni"},
+    {"flannel-backend", "vxlan", "pod-network", "vxlan"},
+    {"flannel-backend", "wireguard-native", "pod-network", "wireguard"},
+    {"flannel-external-ip", "true", "pod-network-addresses", "external"},
+    {"https-listen-port", "", "https-port"},
+    {"private-registry", "", "registries"},
+};
+
+// skiff has these flags of kube-apiserver and kube-proxy, with the same meaning. Others, such as
+// --bind-address, share only the name.
+bool translate_component_flag(std::string_view argument, Settings& out) {
+  constexpr std::string_view kPrefixes[] = {
+      "admission-control-", "audit-",          "authentication-",           "authorization-",
+      "conntrack-",         "oidc-",           "disable-admission-plugins", "nodeport-addresses",
+      "service-node-port-", "token-auth-file", "enable-admission-plugins"};
+  std::string_view value =
+      argument.substr(std::min(argument.find_first_not_of('-'), std::size_t{2}));
+  const std::string name(next_token(value, '='));
+  const std::string flags[] = {"--help", "--" + name + "=" + std::string(value)};
+  if (std::ranges::none_of(kPrefixes, [&](auto prefix) { return name.starts_with(prefix); }) ||
+      !process::parse_server_options(flags)) {
+    return false;
+  }
+  out.values[name] = value;
+  return true;
+}
+
+bool translate_flag(const std::string& name, const std::string& value, Settings& out) {
+  if (name == "kube-apiserver-arg" || name == "kube-proxy-arg") {
+    return translate_component_flag(value, out);
+  }
+  if (is_one_of(name, kSameScalars)) {
+    out.values[name] = value;
+    return true;
+  }
+  if (is_one_of(name, kSameLists)) {
+    out.append(name, value);
+    return true;
+  }
+  for (const Translation& t : kTranslations) {
+    if (t.name != name || (!t.value.empty() && t.value != value)) continue;
+    if (std::string_view(t.skiff_name) == "disable") {
+      out.append(t.skiff_name, t.skiff_value);
+    } else {
+      out.values[t.skiff_name] = t.value.empty() ? value : std::string(t.skiff_value);
+    }
+    return true;
+  }
+  return is_one_of(name, kWithoutEffect) || (name.starts_with("disable-") && value == "false");
+}
+
+void add_flag(K3sFlags& flags, const std::string& name, const std::string& value) {
+  if (name != "disable") return void(flags.emplace(name, value));
+  for (const std::string_view part : split_nonempty(value, ", ")) flags.emplace(name, part);
+}
+
+}  // namespace
+
+K3sFlags k3s_flags_of(api::corev1::Node node) {
+  K3sFlags out;
+  // ["server", "--disable", "traefik", "--cluster-init"]
+  if (const auto arguments = api::parse_json(node.annotations()["k3s.io/node-args"])) {
+    for (std::size_t i = 0; i < arguments->items().size(); ++i) {
+      const std::string& word = (*arguments)[i].as_string();
+      if (!word.starts_with('-')) continue;
+      std::string name(trim(word, "-"));
+      if (name == "d") name = "data-dir";
+      const api::Value& next = (*arguments)[i + 1];
+      const bool has_value =
+          next.is_string() && (name.ends_with("-arg") || !next.as_string().starts_with('-'));
+      add_flag(out, name, has_value ? next.as_string() : "true");
+      if (has_value) ++i;
+    }
+  }
+  // k3s sets K3S_DATA_DIR itself, to the directory of its unpacked programs.
+  if (const auto variables = api::parse_json(node.annotations()["k3s.io/node-env"])) {
+    for (const api::Member& variable : variables->members()) {
+      if (!variable.name.starts_with("K3S_") || variable.name == "K3S_DATA_DIR") continue;
+      std::string name = lower(variable.name.substr(4));
+      std::ranges::replace(name, '_', '-');
+      if (!out.contains(name)) add_flag(out, name, variable.value.as_string());
+    }
+  }
+  return out;
+}
+
+std::string last_value(const K3sFlags& flags, const std::string& name) {
+  const auto [first, end] = flags.equal_range(name);
+  return first == end ? "" : std::prev(end)->second;
+}
+
+void Settings::append(const std::string& name, std::string_view element) {
+  std::string& list = values[name];
+  if (std::ranges::count(split(list, ','), element) != 0) return;
+  list += (list.empty() ? "" : ",") + std::string(element);
+}
+
+std::vector<std::string> Settings::to_flags() const {
+  std::vector<std::string> out;
+  for (const auto& [name, value] : values) out.push_back("--" + name + "=" + value);
+  return out;
+}
+
+Settings translate_flags(const K3sFlags& flags) {
+  Settings out;
+  for (const auto& [name, value] : flags) {
+    if (!translate_flag(name, value, out)) out.not_carried.push_back("--" + name + " " + value);
+  }
+  return out;
+}
+
+}  // namespace skiff::migrate

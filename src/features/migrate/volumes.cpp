@@ -1,0 +1,108 @@
+#include "volumes.hpp"
+
+#include <filesystem>
+#include <map>
+
+#include "k3s_directory.hpp"
+#include "settings.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/editors/storage.hpp"
+#include "skiff/wellknown/local_path.hpp"
+
+namespace skiff::migrate {
+namespace {
+
+namespace corev1 = api::corev1;
+namespace local_path = wellknown::local_path;
+
+constexpr std::string_view kK3sProvisioner = "rancher.io/local-path";
+constexpr std::string_view kProvisionedBy = "pv.kubernetes.io/provisioned-by";
+constexpr std::string_view kHostnameLabel = "kubernetes.io/hostname";
+
+struct StorageNode {
+  std::string name;
+  std::filesystem::path storage;  // k3s' directory
+};
+using StorageNodes = std::map<std::string, StorageNode>;  // by host name
+
+StorageNodes storage_nodes(const std::vector<Object>& objects) {
+  StorageNodes out;
+  for (const Object& object : objects) {
+    if (!object.is<corev1::Node>()) continue;
+    const corev1::Node node(object.document);
+    std::string directory = last_value(k3s_flags_of(node), "data-dir");
+    if (directory.empty()) directory = kK3sDataDir;
+    const auto storage = std::filesystem::path(directory + "/storage").lexically_normal();
+    out[node.labels()[kHostnameLabel]] = {node.name(), storage};
+  }
+  return out;
+}
+
+const StorageNode* node_of(corev1::PersistentVolume volume, const StorageNodes& nodes) {
+  const auto term = volume.spec().node_affinity().required().node_selector_terms()[0];
+  const auto host =
+      term.match_expressions().find_if([](auto r) { return r.key() == kHostnameLabel; });
+  if (const auto found = nodes.find(host.values()[0]); found != nodes.end()) return &found->second;
+  for (const auto& [hostname, node] : nodes) {
+    if (node.name == term.match_fields()[0].values()[0]) return &node;
+  }
+  return nullptr;
+}
+
+void adopt_volume(Object& object, const StorageNodes& nodes, const std::string& storage,
+                  Volumes& out) {
+  const corev1::PersistentVolume volume(object.document);
+  const std::string name = volume.name();
+  const auto spec = volume.spec();
+  const std::filesystem::path path =
+      spec.has_local() ? spec.local().path() : spec.host_path().path();
+  const StorageNode* node = node_of(volume, nodes);
+  if (!node || path.parent_path() != node->storage ||
+      volume_of_directory(path.filename().string()) != name) {
+    out.in_place.push_back(name + ": " + path.string());
+    return;
+  }
+  out.copied.push_back({name, node->name});
+  object.edit_metadata().labels().set(local_path::kNode, node->name);
+  object.edit_metadata().annotations().set(kProvisionedBy, local_path::kProvisioner);
+  object.edit_metadata().finalizers().erase_if([](const std::string& finalizer) {
+    return finalizer == "external-provisioner.volume.kubernetes.io/finalizer";
+  });
+  object.edit_metadata().finalizers().add(local_path::kProvisioner);
+  const auto next = api::edit<corev1::PersistentVolume>(object.document).spec();
+  next.clear_host_path();
+  next.local().set_path(storage + "/" + name);
+}
+
+}  // namespace
+
+std::optional<std::string> volume_of_directory(std::string_view name) {
+  const std::size_t end = name.find('_');
+  if (!name.starts_with("pvc-") || end == std::string_view::npos) return std::nullopt;
+  return std::string(name.substr(0, end));
+}
+
+Volumes adopt_volumes(std::vector<Object>& objects, const std::string& storage) {
+  using api::storagev1::StorageClass;
+  const StorageNodes nodes = storage_nodes(objects);
+  Volumes out;
+  for (Object& object : objects) {
+    if (object.is<corev1::PersistentVolume>() &&
+        object.view().annotations()[kProvisionedBy] == kK3sProvisioner) {
+      adopt_volume(object, nodes, storage, out);
+    }
+    if (object.is<StorageClass>() &&
+        StorageClass(object.document).provisioner() == kK3sProvisioner) {
+      api::edit<StorageClass>(object.document).set_provisioner(local_path::kProvisioner);
+    }
+    if (!object.is<corev1::PersistentVolumeClaim>()) continue;
+    for (const char* annotation : {"volume.kubernetes.io/storage-provisioner",
+                                   "volume.beta.kubernetes.io/storage-provisioner"}) {
+      if (object.view().annotations()[annotation] != kK3sProvisioner) continue;
+      object.edit_metadata().annotations().set(annotation, local_path::kProvisioner);
+    }
+  }
+  return out;
+}
+
+}  // namespace skiff::migrate

@@ -1,0 +1,325 @@
+#!/usr/bin/env python3
+"""`skiff migrate` imports what kube-apiserver has written through kine and through etcd: nothing is lost, credentials stay
+valid, the source is not changed, and damaged input is refused."""
+import hashlib
+import json
+import os
+import pathlib
+import random
+import shutil
+import sqlite3
+import subprocess
+import tempfile
+
+import harness
+import k3s_data
+from harness import Cluster, check, http_get, wait_for
+from k3s_data import AGENT, AGENT_VOLUME, LOST_VOLUME, SERVER, SERVER_VOLUME
+from postgres_image import fetch_postgres, make_image
+
+harness.fetch_kubectl()
+if not os.environ.get("SKIFF_E2E_NETNS"):
+    fetch_postgres()
+harness.enter_namespace()
+cluster = Cluster()
+work = pathlib.Path(tempfile.mkdtemp(prefix="skiff-e2e-k3s-"))
+k3s, with_etcd = work / "k3s", work / "with-etcd"
+recorded = k3s_data.make_server(k3s, "kine")
+recorded_etcd = k3s_data.make_server(with_etcd, "etcd")
+snapshot = with_etcd / "server/db/snapshot"
+database = k3s / f"storage/{SERVER_VOLUME}_default_data-db-0"
+source = {}
+
+ADD_ONS = ("coredns", "kube-dns", "local-path-provisioner", "svclb-web-1234", "helm-traefik", "v1beta1.metrics.k8s.io")
+GENERATED = ("apiserver-", "kube-controller-manager", f"{SERVER}.node-password.k3s")
+
+
+def migrate(*flags, source=k3s, data=work / "scratch", ok=True):
+    words = ["migrate", "--from", source, "--data-dir", data, "--config", f"{data}.yaml", *flags]
+    done = cluster.skiff_command(*map(str, words), ok=ok, timeout=120)
+    check(done.returncode in (0, 1), f"exit code {done.returncode}: {done.stderr}")
+    return done
+
+
+def refused(reason, *flags, **arguments):
+    done = migrate(*flags, ok=False, **arguments)
+    check(done.returncode == 1 and reason in done.stderr, f"expected {reason!r}: {done.stdout}{done.stderr}")
+    check(not list(work.glob("scratch*/*")), "a refused import left files")
+    return done.stdout
+
+
+def describe(root):
+    """Content and metadata of everything below `root`."""
+    out = {}
+    for path in (root, *root.rglob("*")):
+        s = path.lstat()
+        content = os.readlink(path) if path.is_symlink() else path.is_file() and hashlib.md5(path.read_bytes()).digest()
+        out[str(path.relative_to(root))] = (s.st_mode, s.st_uid, s.st_gid, s.st_mtime_ns, content)
+    return out
+
+
+def import_images(into):
+    into.import_busybox()
+    into.image("import", str(work / "postgres.tar"))
+
+
+def a_database_has_written_its_volume():
+    make_image(work / "postgres.tar")
+    database.mkdir(parents=True)
+    os.chown(database, 999, 999)
+    writer = Cluster()
+    try:
+        writer.start()
+        import_images(writer)
+        script = (
+            "initdb --locale=C -N /v/data && echo 'create table kept as select 42 n' | postgres --single -D /v/data"
+        )
+        container = {"image": "local/postgres:1", "volumeMounts": [{"name": "v", "mountPath": "/v"}]}
+        volumes = [{"name": "v", "hostPath": {"path": str(database)}}]
+        user = {"runAsUser": 999, "runAsGroup": 999}
+        writer.apply(
+            harness.busybox_pod("init", script, container, volumes=volumes, restartPolicy="Never", securityContext=user)
+        )
+        wait_for("initdb", lambda: writer.json("get", "pod", "init")["status"]["phase"] == "Succeeded", 120)
+    finally:
+        writer.remove()
+    (database / "link").symlink_to("/etc/passwd")
+    k3s_data.write(k3s / "storage/pvc-orphan_default_gone/file", "")
+    k3s_data.write(k3s / "server/manifests/coredns.yaml", "packaged")
+    own = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "from-file", "namespace": "default"}}
+    k3s_data.write(k3s / "server/manifests/own.yaml", json.dumps(own))
+    source.update(describe(k3s))
+
+
+def a_dry_run_lists_the_differences():
+    report = migrate("--dry-run").stdout
+    sections = {part.split("\n")[0]: part for part in report.split("\n\n")}
+    for heading, lines in {
+        "Other nodes": [f"{AGENT}, with --node-label=site=edge"],
+        "Add-ons that skiff": ["Deployment kube-system/coredns", "Deployment kube-system/traefik"],
+        "Volumes whose data is missing": [LOST_VOLUME],
+        "Directories that are not copied": ["pvc-orphan"],
+        "Volumes that are used where": ["/mnt/disk/"],
+        "Volumes that are copied": [database.name],
+        "Settings for skiff": ["--service-cidr=10.77.0.0/16", "--audit-log-maxage=7", "=servicelb,metrics-server"],
+        "Settings of k3s": ["--kubelet-arg max-pods=200", "--kube-apiserver-arg bind-address=", "--token"],
+    }.items():
+        text = "".join(part for title, part in sections.items() if title.startswith(heading))
+        check(all(line in text for line in lines), f"{heading}: {report}")
+    check(not list(work.glob("scratch*")), "the dry run wrote something")
+
+
+def is_left_out(path, name, traefik_stays):
+    traefik = ("traefik", "sh.helm.release.v1.traefik") if not traefik_stays or path.endswith("helmcharts") else ()
+    return name.startswith((*ADD_ONS, *GENERATED, *traefik))
+
+
+def comparable(item, kind):
+    """Without what the import changes on purpose."""
+    item = json.loads(json.dumps(item).replace('"rancher.io/local-path"', '"skiff.io/local-path"'))
+    metadata = item["metadata"]
+    for holder, field in ((item, "kind"), (item, "apiVersion"), (metadata, "resourceVersion")):
+        holder.pop(field, None)
+    if kind in ("nodes", "services", "persistentvolumes"):
+        metadata.pop("finalizers", None)
+    if kind == "persistentvolumes":
+        for holder, field in ((metadata, "labels"), (item["spec"], "hostPath"), (item["spec"], "local")):
+            holder.pop(field, None)
+    return item
+
+
+def differences(ours, theirs, path=""):
+    if isinstance(ours, dict) and isinstance(theirs, dict):
+        return [d for key in {*ours, *theirs} for d in differences(ours.get(key), theirs.get(key), f"{path}.{key}")]
+    if isinstance(ours, list) and isinstance(theirs, list) and len(ours) == len(theirs):
+        return [d for i, pair in enumerate(zip(ours, theirs)) for d in differences(*pair, f"{path}[{i}]")]
+    return [] if ours == theirs else [f"{path}: {ours!r:.80} instead of {theirs!r:.80}"]
+
+
+def is_maintained_by_the_server(kind, metadata):
+    defaults = metadata.get("labels", {}).get("kubernetes.io/bootstrapping") == "rbac-defaults"
+    own = metadata["name"] in ("kubernetes", "extension-apiserver-authentication")
+    return defaults or own or kind in ("apiservices", "ipaddresses")
+
+
+def check_objects(root, answers, *flags, traefik_stays):
+    """Compares every object with kube-apiserver's answer, on a server whose controllers change nothing."""
+    server = Cluster()
+    try:
+        migrate(*flags, source=root, data=server.data)
+        server.flags = ["--config", f"{server.data}.yaml", "--disable", "controllers,scheduler,kubelet,network,proxy"]
+        server.start()
+        found, compared = [], 0
+        for path, items in answers["objects"].items():
+            kind = path.rsplit("/", 1)[1]
+            listed = json.loads(server.kubectl("get", "--raw", path).stdout)["items"] if items else []
+            ours = {item["metadata"]["uid"]: item for item in listed}
+            for item in items:
+                metadata = item["metadata"]
+                name, mine = f"{kind}/{metadata['name']}", ours.get(metadata["uid"])
+                if is_left_out(path, metadata["name"], traefik_stays):
+                    found += [f"{name} was imported"] if mine else []
+                elif not is_maintained_by_the_server(kind, metadata):
+                    compared += 1
+                    found += differences(mine and comparable(mine, kind), comparable(item, kind), name)
+        check(not found and compared > 80, f"{len(found)} differences in {compared} objects:\n" + "\n".join(found[:20]))
+        check(server.kubectl("get", "configmap", "deleted", ok=False).returncode != 0, "a deleted object is back")
+        settings = pathlib.Path(f"{server.data}.yaml.d/10-k3s.yaml").read_text()
+        check(("ingress" in settings) == traefik_stays, settings)
+    finally:
+        server.remove()
+        shutil.rmtree(f"{server.data}.yaml.d", ignore_errors=True)
+
+
+def every_object_from_kine_is_the_same():
+    check_objects(k3s, recorded, traefik_stays=False)
+
+
+def every_object_from_an_etcd_snapshot_is_the_same():
+    (with_etcd / "server/db/etcd/member").mkdir(parents=True)
+    refused("etcd-snapshot save", source=with_etcd)
+    check_objects(with_etcd, recorded_etcd, "--datastore", snapshot, traefik_stays=True)
+
+
+def workloads_run_with_their_data_and_addresses():
+    migrate("--config", work / "skiff.yaml", data=cluster.data)
+    check(describe(cluster.data / "storage" / SERVER_VOLUME) == describe(database), "the copy of the volume differs")
+    check(
+        not any(b"canary-7f3a" in f.read_bytes() or b"Y2FuYXJ5" in f.read_bytes() for f in cluster.data.glob("state*")),
+        "a Secret is not encrypted",
+    )
+    cluster.flags = ["--config", str(work / "skiff.yaml")]
+    cluster.start()
+    import_images(cluster)
+    query = ["exec", "db-0", "--", "psql", "-h", "/tmp", "-U", "postgres", "-Atc", "select n from kept"]
+    wait_for("the row", lambda: cluster.kubectl(*query, ok=False).stdout == "42\n", 120, 0.5)
+    cluster.kubectl("rollout", "status", "deployment/web", "--timeout=90s")
+    before = [
+        p["metadata"]["uid"] for p in recorded["objects"]["/api/v1/pods"] if p["metadata"]["namespace"] == "default"
+    ]
+    after = [pod["metadata"]["uid"] for pod in cluster.json("get", "pods", "-A")["items"]]
+    check(sorted(after) == sorted(before), cluster.kubectl("get", "pods", "-A").stdout)
+    address = next(s for s in recorded["objects"]["/api/v1/services"] if s["metadata"]["name"] == "web")["spec"][
+        "clusterIP"
+    ]
+    for host in (address, "web"):
+        fetch = ["exec", "db-0", "--", "wget", "-qO-", "-T5", f"http://{host}"]
+        wait_for(f"the Service at {host}", lambda: "hello" in cluster.kubectl(*fetch, ok=False).stdout)
+
+    def ingress():
+        try:
+            return http_get("127.0.0.1", 80)[0] == 200
+        except OSError:
+            return False
+
+    wait_for("the Ingress of the class traefik", ingress)
+    taken = cluster.kubectl("create", "service", "clusterip", "x", "--tcp=80", f"--clusterip={address}", ok=False)
+    check("already allocated" in taken.stderr, taken.stderr)
+    wait_for("the manifest", lambda: cluster.kubectl("get", "configmap", "from-file", ok=False).returncode == 0)
+    check(not (cluster.data / "manifests/coredns.yaml").exists(), "a packaged manifest was copied")
+    wait_for("DataMissing", lambda: "DataMissing" in json.dumps(cluster.json("get", "pvc", "lost")["status"]))
+
+
+def old_credentials_stay_valid():
+    tls = k3s / "server/tls"
+    base = ["--kubeconfig=/dev/null", "--server=https://127.0.0.1:6443", f"--certificate-authority={tls}/server-ca.crt"]
+    admin = [f"--client-certificate={tls}/client-admin.crt", f"--client-key={tls}/client-admin.key"]
+    check(cluster.kubectl(*base, *admin, "get", "secret", "password").returncode == 0, "the old kubeconfig")
+    for token in recorded["tokens"]:
+        cluster.kubectl(*base, f"--token={token}", "get", "pods")
+        check("Forbidden" in cluster.kubectl(*base, f"--token={token}", "get", "secrets", ok=False).stderr, "rights")
+
+
+def releases_and_custom_resources_can_be_changed():
+    wrong = cluster.kubectl("patch", "widget", "old", "--type=merge", "-p", '{"spec":{"size":10}}', ok=False)
+    check("less than or equal to 9" in wrong.stderr, wrong.stderr)
+    cluster.kubectl("patch", "widget", "old", "--type=merge", "-p", '{"spec":{"size":3}}')
+    check("SIZE" in cluster.kubectl("get", "widgets", "--field-selector=spec.size=3").stdout, "columns and selectors")
+    helm = [harness.tools_dir() / "helm", "--kubeconfig", cluster.kubeconfig]
+    done = subprocess.run([*helm, "uninstall", "web", "--wait"], capture_output=True, text=True, timeout=120)
+    check(done.returncode == 0, done.stderr)
+    cluster.kubectl("delete", "node", AGENT, "--timeout=30s")
+    cluster.kubectl("delete", "statefulset/db", "pvc/data-db-0", "--timeout=60s")
+    wait_for("the volume's deletion", lambda: not (cluster.data / "storage" / SERVER_VOLUME).exists(), 60)
+
+
+def an_agent_keeps_its_name_and_volumes():
+    agent, data = work / "agent", work / "agent-data"
+    k3s_data.make_agent(agent, k3s / "server/tls", AGENT)
+    k3s_data.write(agent / f"storage/{AGENT_VOLUME}_default_readings/file", "21")
+    check("--agent" in migrate(source=agent, data=data).stdout, "the next step")
+    path = cluster.json("get", "pv", AGENT_VOLUME)["spec"]["local"]["path"]
+    check((data / pathlib.Path(path).relative_to(cluster.data) / "file").read_text() == "21", "the agent's volume")
+    check(AGENT in (data / "node.json").read_text() and not (data / "pki").exists(), "the agent's data directory")
+
+
+def unsafe_requests_are_refused():
+    refused("exists", data=cluster.data)
+    refused("outside", data=k3s / "skiff")
+    refused("no node named other", "--node-name", "other")
+    refused("not the data directory", source=work)
+    with open(k3s / "server/db/state.db", "rb"):
+        refused("k3s-killall.sh")
+    wrong = work / "wrong.json"
+    wrong.write_text(json.dumps(k3s_data.encryption_config()).replace("Li4u", "LS0t"))
+    refused("no key decrypts it", "--encryption-config", wrong)
+
+
+def unsupported_objects_need_consent():
+    copy = work / "copy"
+    shutil.copytree(k3s / "server/db", copy)
+    with sqlite3.connect(copy / "state.db") as live:
+        insert = "insert into kine (name, created, deleted, prev_revision, value) values (?, 1, 0, 0, ?)"
+        live.execute(insert, ("/registry/things/a", b'{"apiVersion":"x/v1alpha1","kind":"T","metadata":{"name":"a"}}'))
+    check("/registry/things/a" in refused("--skip-unsupported", "--datastore", copy / "state.db"), "the list")
+    with open(k3s / "server/tls/server-ca.crt"):  # like a running k3s, with `live` as its connection
+        report = migrate("--datastore", copy / "state.db", "--skip-unsupported", "--dry-run").stdout
+    check("/registry/things/a" in report, report)
+    live.close()
+
+
+def damaged_datastores_are_refused():
+    whole, damaged = snapshot.read_bytes(), work / "damaged"
+    for content, reason in (
+        (whole[:-32], "checksum"),
+        (whole[:9000], "checksum"),
+        (b"PK\3\4", "unzip"),
+        (b"x", "neither"),
+    ):
+        damaged.write_bytes(content)
+        refused(reason, "--datastore", damaged)
+    damaged.write_bytes((work / "copy/state.db").read_bytes()[:100_000])
+    refused("failed to read the datastore", "--datastore", damaged)
+    # With a correct checksum, so that the page headers and elements are parsed. migrate() checks the exit code.
+    dice = random.Random(1)
+    for _ in range(40):
+        content = bytearray(whole[:-32])
+        for _ in range(20):
+            content[dice.randrange(2, len(content) // 4096) * 4096 + dice.randrange(8, 48)] = dice.randrange(256)
+        damaged.write_bytes(content + hashlib.sha256(content).digest())
+        migrate("--datastore", damaged, "--dry-run", ok=False)
+
+
+def the_source_is_unchanged():
+    now = describe(k3s)
+    check(now == source, f"changed: {[name for name in {*now, *source} if now.get(name) != source.get(name)]}")
+
+
+try:
+    steps = [
+        a_database_has_written_its_volume,
+        a_dry_run_lists_the_differences,
+        every_object_from_kine_is_the_same,
+        every_object_from_an_etcd_snapshot_is_the_same,
+        workloads_run_with_their_data_and_addresses,
+        old_credentials_stay_valid,
+        releases_and_custom_resources_can_be_changed,
+        an_agent_keeps_its_name_and_volumes,
+        unsafe_requests_are_refused,
+        unsupported_objects_need_consent,
+        damaged_datastores_are_refused,
+        the_source_is_unchanged,
+    ]
+    raise SystemExit(harness.run_steps("migrate", steps, cluster))
+finally:
+    shutil.rmtree(work)
