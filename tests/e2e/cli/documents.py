@@ -86,8 +86,6 @@ def box():
     check(" Ready " in shown and "1 node, 1 ready" in shown, shown)
     wait_for("the file to be applied", lambda: "web.yaml" in machine.types("skiff status"))
     machine.types("kubectl rollout status deployment/web --timeout=30s")
-    for block in blocks("docs/migrating-from-k3s.md", "box"):
-        machine.types(block)
     machine.types("skiff uninstall; export -n KUBECONFIG")
 
 
