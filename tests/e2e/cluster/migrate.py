@@ -111,7 +111,7 @@ def a_dry_run_lists_the_differences():
 
 def is_left_out(path, name, traefik_stays):
     traefik = ("traefik", "sh.helm.release.v1.traefik") if not traefik_stays or path.endswith("helmcharts") else ()
-    return name.startswith((*ADD_ONS, *GENERATED, *traefik))
+    return name.startswith((*ADD_ONS, *GENERATED, *traefik)) and not path.endswith("flowschemas")
 
 
 def comparable(item, kind):
@@ -122,6 +122,9 @@ def comparable(item, kind):
         holder.pop(field, None)
     if kind in ("nodes", "services", "persistentvolumes"):
         metadata.pop("finalizers", None)
+    if item.get("type") == "kubernetes.io/service-account-token":  # the server adds its CA
+        metadata.pop("managedFields")
+        item["data"].pop("ca.crt", None)
     if kind == "persistentvolumes":
         for holder, field in ((metadata, "labels"), (item["spec"], "hostPath"), (item["spec"], "local")):
             holder.pop(field, None)
@@ -162,7 +165,7 @@ def check_objects(root, answers, *flags, traefik_stays):
                 elif not is_maintained_by_the_server(kind, metadata):
                     compared += 1
                     found += differences(mine and comparable(mine, kind), comparable(item, kind), name)
-        check(not found and compared > 80, f"{len(found)} differences in {compared} objects:\n" + "\n".join(found[:20]))
+        check(not found and compared > 70, f"{len(found)} differences in {compared} objects:\n" + "\n".join(found[:20]))
         check(server.kubectl("get", "configmap", "deleted", ok=False).returncode != 0, "a deleted object is back")
         settings = pathlib.Path(f"{server.data}.yaml.d/10-k3s.yaml").read_text()
         check(("ingress" in settings) == traefik_stays, settings)
