@@ -4,6 +4,7 @@
 #include "skiff/wellknown/local_path.hpp"
 #include "controller.hpp"
 #include "skiff/api/volume_match.hpp"
+#include "skiff/wellknown/volume_path.hpp"
 #include "storage/volume_plan.hpp"
 
 namespace skiff::controllers {
@@ -16,7 +17,7 @@ void report_missing_data(Editor<corev1::PersistentVolumeClaimStatus> status, Pv 
                          WallTime now) {
   using namespace wellknown::local_path;
   if (volume.annotations()[kDirectory] == kMissing) {
-    const std::string message = "the directory " + volume.spec().local().path() +
+    const std::string message = "the directory " + wellknown::volume_path(volume.spec()) +
                                 " is missing on node " + volume.labels()[kLocalNode];
     set_condition(status, {kDataMissing, "True", "DirectoryNotFound", message}, now);
   } else {

@@ -37,6 +37,7 @@
 #include "skiff/process/proxy_environment.hpp"
 #include "skiff/wellknown/local_path.hpp"
 #include "skiff/wellknown/local_path_class.hpp"
+#include "skiff/wellknown/volume_path.hpp"
 #include "up_arguments.hpp"
 
 namespace skiff::localcluster {
@@ -154,7 +155,7 @@ std::string removed_node_with_data(const cli::LocalCluster& cluster, std::int64_
   const std::string& named = terms[0].match_expressions()[0].values()[0];
   if (cli::node_number(named) > nodes) return named;
   // Other volumes are wherever their pods have run.
-  const std::string& path = volume.has_local() ? volume.local().path() : volume.host_path().path();
+  const std::string& path = wellknown::volume_path(volume);
   for (std::int64_t number = nodes + 1; !path.empty() && number <= kMaxMachines; ++number) {
     std::error_code ec;
     const bool empty = fs::is_empty(cluster.file(cli::node_name(number)) + "/root/" + path, ec);

@@ -8,6 +8,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/storage.hpp"
 #include "skiff/wellknown/local_path.hpp"
+#include "skiff/wellknown/volume_path.hpp"
 
 namespace skiff::migrate {
 namespace {
@@ -53,9 +54,8 @@ void adopt_volume(Object& object, const StorageNodes& nodes, const std::string& 
                   Volumes& out) {
   const corev1::PersistentVolume volume(object.document);
   const std::string name = volume.name();
-  const auto spec = volume.spec();
-  const std::filesystem::path path =
-      spec.has_local() ? spec.local().path() : spec.host_path().path();
+  const bool local = volume.spec().has_local();
+  const std::filesystem::path path = wellknown::volume_path(volume.spec());
   const StorageNode* node = node_of(volume, nodes);
   if (!node || path.parent_path() != node->storage ||
       volume_of_directory(path.filename().string()) != name) {
@@ -70,8 +70,12 @@ void adopt_volume(Object& object, const StorageNodes& nodes, const std::string& 
   });
   object.edit_metadata().finalizers().add(local_path::kProvisioner);
   const auto next = api::edit<corev1::PersistentVolume>(object.document).spec();
-  next.clear_host_path();
-  next.local().set_path(storage + "/" + name);
+  // The kind stays, because fsGroup changes the modes of the files only in a `local` volume.
+  if (local) {
+    next.local().set_path(storage + "/" + name);
+  } else {
+    next.host_path().set_path(storage + "/" + name).set_type(corev1::HostPathType::kDirectory);
+  }
 }
 
 }  // namespace

@@ -9,6 +9,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/wellknown/local_path.hpp"
+#include "skiff/wellknown/volume_path.hpp"
 #include "volumes/layout.hpp"
 #include "volumes/released_volumes.hpp"
 #include "volumes/volumes.hpp"
@@ -51,7 +52,7 @@ std::set<std::string> referenced_names(const std::vector<Ptr<corev1::PersistentV
 // Blocks.
 bool lacks_directory(corev1::PersistentVolume volume) {
   // The path differs from the one in the storage directory if the data directory was moved.
-  const std::string& path = volume.spec().local().path();
+  const std::string& path = wellknown::volume_path(volume.spec());
   return !is_unused_volume(volume) && ::access(path.c_str(), F_OK) != 0;
 }
 

@@ -11,6 +11,7 @@
 #include "skiff/client/resource.hpp"
 #include "skiff/linux/program.hpp"
 #include "skiff/wellknown/local_path.hpp"
+#include "skiff/wellknown/volume_path.hpp"
 #include "volumes/csi_checkpoint.hpp"
 #include "volumes/csi_volumes.hpp"
 #include "volumes/layout.hpp"
@@ -236,7 +237,7 @@ Task<Result<void>> VolumeManager::set_up_host_volume(PodPtr pod, std::string nam
                                                      Ptr<corev1::PersistentVolume> volume) {
   const auto spec = volume->spec();
   const bool local = spec.has_local();
-  const std::string path = local ? spec.local().path() : spec.host_path().path();
+  const std::string path = wellknown::volume_path(spec);
   const corev1::HostPathType type = spec.host_path().type();
   const bool block = spec.volume_mode() == corev1::PersistentVolumeMode::kBlock;
   const bool provisioned =

@@ -251,7 +251,7 @@ def an_agent_keeps_its_name_and_volumes():
     k3s_data.make_agent(agent, k3s / "server/tls", AGENT)
     k3s_data.write(agent / f"storage/{AGENT_VOLUME}_default_readings/file", "21")
     check("--agent" in migrate(source=agent, data=data).stdout, "the next step")
-    path = cluster.json("get", "pv", AGENT_VOLUME)["spec"]["local"]["path"]
+    path = cluster.json("get", "pv", AGENT_VOLUME)["spec"]["hostPath"]["path"]
     check((data / pathlib.Path(path).relative_to(cluster.data) / "file").read_text() == "21", "the agent's volume")
     check(AGENT in (data / "node.json").read_text() and not (data / "pki").exists(), "the agent's data directory")
 
