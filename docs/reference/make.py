@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 COMMANDS = """up ls pause resume stop start down; save reset clone export; node connect;
-completion; open; tour; server; server remove; agent; install uninstall; status; check; check network; check security;
+completion; open; tour; server; server remove; agent; install uninstall; upgrade; status; check; check network; check security;
 why; history undo; snapshot; fork; image; token; user; encryption; support; sim; envtest; kubectl; demo"""
 
 

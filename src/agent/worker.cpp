@@ -19,6 +19,7 @@
 #include "skiff/cli/paths.hpp"
 #include "skiff/linux/host_changes.hpp"
 #include "skiff/linux/users.hpp"
+#include "skiff/membership/cluster_version.hpp"
 #include "skiff/network/policy_metrics.hpp"
 #include "skiff/pki/keys.hpp"
 #include "skiff/process/data_dir.hpp"
@@ -457,6 +458,8 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   o.zpages = process::kubelet_zpages(env_.clock, &options_);
   o.autonomous = options_.autonomous;
   o.node_annotations[wellknown::kAutonomousNode] = options_.autonomous ? "true" : "";
+  o.node_annotations[membership::kClusterVersionsAnnotation] =
+      membership::cluster_versions_annotation();
   if (!options_.agent) o.node_labels = {{"node-role.kubernetes.io/control-plane", ""}};
   o.port = static_cast<std::uint16_t>(options_.kubelet_port);
   o.bind_address = options_.bind_address;

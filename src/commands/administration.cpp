@@ -1,4 +1,5 @@
-// `skiff server remove`, `skiff token`, `skiff encryption`: administration of a running server.
+// `skiff server remove`, `skiff token`, `skiff encryption`, `skiff upgrade`: administration of a
+// running server.
 #include <cstdio>
 #include <functional>
 
@@ -143,6 +144,39 @@ Task<Result<void>> encryption(Env env, AdminArguments arguments) {
   co_return co_await broadcast(&servers, root + "/keys", std::move(text), true);
 }
 
+void print_upgrade_status(const api::Value& status) {
+  std::printf("%-7s %-24s %-24s %s\n", "ROLE", "NAME", "VERSION", "CLUSTER VERSIONS");
+  for (const api::Value& m : status["members"].items()) {
+    const std::string supported =
+        m.has("error") ? "unknown: " + m["error"].as_string() : m["clusterVersions"].as_string();
+    std::printf("%-7s %-24s %-24s %s\n", m["role"].as_string().c_str(),
+                m["name"].as_string().c_str(), m["version"].as_string().c_str(), supported.c_str());
+  }
+  const long long version = status["clusterVersion"].as_int();
+  const long long agreed = status["agreedVersion"].as_int();
+  std::printf("\nThe cluster version is %lld.\n", version);
+  if (status.has("error")) std::printf("Note: %s.\n", status["error"].as_string().c_str());
+  if (agreed <= version) return;
+  std::printf("skiff upgrade finalize raises it to %lld. After that, you cannot roll back.\n",
+              agreed);
+}
+
+Task<Result<void>> upgrade(Env env, AdminArguments arguments) {
+  SKIFF_CO_CHECK(arguments.output.check(arguments.positional[0], "status"));
+  SKIFF_CO_TRY(const auto client, co_await cli::make_member_client(env, arguments.cluster));
+  const bool finalize = arguments.positional[0] == "finalize";
+  auto requesting =
+      cli::send_request(client.get(), finalize ? http::Method::post : http::Method::get,
+                        finalize ? "/skiff/v1/upgrade/finalize" : "/skiff/v1/upgrade");
+  SKIFF_CO_TRY(const api::Value status, co_await std::move(requesting));
+  if (arguments.output.json()) {
+    cli::print_json(status);
+  } else {
+    print_upgrade_status(status);
+  }
+  co_return Result<void>();
+}
+
 int run_action(AdminArguments arguments, const char* command, const Action& action) {
   return cli::run_command(command, [&](Env env) { return action(env, std::move(arguments)); });
 }
@@ -196,6 +230,24 @@ int token_main(std::vector<std::string> args) {
       "--field-selector type=bootstrap.kubernetes.io/token\n",
       [](const AdminArguments& a) { return a.positional == std::vector<std::string>{"create"}; });
   return code >= 0 ? code : run_action(std::move(arguments), "token create", create_token);
+}
+
+int upgrade_main(std::vector<std::string> args) {
+  AdminArguments arguments;
+  cli::Flags flags;
+  add_admin_flags(flags, arguments);
+  arguments.output.add_to(flags);
+  const int code = parse_admin_arguments(
+      flags, arguments, args, "upgrade",
+      "usage: skiff upgrade status        show the cluster version and what each member supports\n"
+      "       skiff upgrade finalize      start to use the new release's formats; this cannot be "
+      "undone\n\n"
+      "To upgrade a server or an agent, run skiff install there with the new binary.\n",
+      [](const AdminArguments& a) {
+        return a.positional.size() == 1 &&
+               (a.positional[0] == "status" || a.positional[0] == "finalize");
+      });
+  return code >= 0 ? code : run_action(std::move(arguments), "upgrade", upgrade);
 }
 
 int encryption_main(std::vector<std::string> args) {

@@ -90,6 +90,7 @@ std::vector<Command> all_commands() {
        {"user", user_main, nodes, "manage users, their roles and kubeconfigs"},
        {"image", image_main, nodes, "import, load, pull, list and remove container images"},
        {"encryption", encryption_main, nodes, "show and rotate the keys for encryption at rest"},
+       {"upgrade", upgrade_main, nodes, "show the progress of an upgrade, and finalize it"},
        {"completion", completion_main, management, "print a shell completion script"},
        {"version", version_main, troubleshooting, "print the version and the linked libraries"},
        {"demo", demo_main, development, "run the test web server of the skiff/demo image"},

@@ -13,6 +13,7 @@
 #include "skiff/membership/trust.hpp"
 #include "skiff/pki/certificate.hpp"
 #include "skiff/process/version.hpp"
+#include "skiff/store/cluster_version.hpp"
 
 namespace skiff::membership {
 namespace {
@@ -286,6 +287,7 @@ Task<Result<void>> join_cluster(Env env, process::ServerOptions options, std::st
                                         {"time", format_time(env.clock->wall())},
                                         {"version", process::kubernetes_version()}});
   body.set("settings", cluster_settings(options));
+  body.set("clusterVersions", store::ClusterVersions::supported().to_string());
   http::ClientRequest request;
   request.method = http::Method::post;
   request.url = options.server + "/skiff/v1/join";

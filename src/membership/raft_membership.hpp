@@ -65,6 +65,9 @@ class RaftMembership final : public ClusterMembership {
   Task<Result<void>> admit(ServerRecord record) override;
   Task<Result<void>> remove(std::string name) override;
   Result<void> check() const override;
+  void set_cluster_version(store::ClusterVersion version) override {
+    log_->set_cluster_version(version);
+  }
   api::Value status() const;
   Task<api::Value> report() override;
   bool shared() const override { return true; }

@@ -43,7 +43,7 @@ Result<Frame> parse_frame(std::string_view bytes) {
   if (version != kVersion) {
     return bad_request("frame of version " + std::to_string(version) +
                        ", but this server supports version " + std::to_string(kVersion) +
-                       "; run the same skiff version on all servers");
+                       "; see skiff upgrade status");
   }
   if (get_fixed(bytes.data() + 6, 8) != store::checksum(bytes.substr(kFixedHeaderBytes), type)) {
     return bad_request("a frame is corrupt");

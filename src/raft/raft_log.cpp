@@ -254,8 +254,8 @@ Error RaftLogImpl::write_rejection() const {
 Result<Index> RaftLogImpl::submit_records(std::span<const Record> records, Records decoded) {
   Entry entry;
   entry.term = core_.term();
-  entry.data =
-      std::make_shared<const std::string>(encode_records(records, options_.encryptor.get()));
+  entry.data = std::make_shared<const std::string>(
+      encode_records(records, options_.encryptor.get(), cluster_version_));
   skiff_update update;
   if (core_.submit(entry, update) != 0) return write_rejection();
   const Index index = update.first;

@@ -99,7 +99,8 @@ Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing outgoing, 
       bytes += record.item->value.size() + record.item->key.size() + 128;
       records.push_back(std::move(record));
       if (bytes < options_.snapshot_chunk_bytes) continue;
-      const std::string encoded = encode_records(records, options_.encryptor.get());
+      const std::string encoded =
+          encode_records(records, options_.encryptor.get(), cluster_version_);
       chunk.records = encoded;
       SKIFF_CO_CHECK(co_await send_chunk(to, outgoing, chunk));
       records.clear();
@@ -108,7 +109,7 @@ Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing outgoing, 
     }
   }
   SKIFF_CO_CHECK(check_state_read(read, expected));
-  const std::string encoded = encode_records(records, options_.encryptor.get());
+  const std::string encoded = encode_records(records, options_.encryptor.get(), cluster_version_);
   chunk.records = encoded;
   chunk.last = true;
   SKIFF_CO_CHECK(co_await send_chunk(to, outgoing, chunk));

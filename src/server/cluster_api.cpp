@@ -6,6 +6,7 @@
 #include "skiff/apiserver/readiness.hpp"
 #include "skiff/base/loop_latency.hpp"
 #include "skiff/base/seconds.hpp"
+#include "skiff/membership/cluster_version.hpp"
 #include "skiff/membership/join.hpp"
 #include "skiff/membership/readiness.hpp"
 #include "skiff/membership/trust.hpp"
@@ -63,6 +64,10 @@ Task<ClusterApi::Response> ClusterApi::dispatch(const http::Request* request) {
     const std::string name = path.substr(kServers.size());
     co_return co_await remove_server(name);
   }
+  if (path == "/skiff/v1/upgrade" && method == http::Method::get) co_return co_await upgrade(false);
+  if (path == "/skiff/v1/upgrade/finalize" && method == http::Method::post) {
+    co_return co_await upgrade(true);
+  }
   if (path == "/skiff/v1/encryption" && method == http::Method::get) co_return encryption_.status();
   if (path == "/skiff/v1/encryption/reload" && method == http::Method::post) {
     SKIFF_CO_CHECK(co_await encryption_.reload());
@@ -115,6 +120,10 @@ Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
   SKIFF_CO_CHECK(membership::check_clocks(*theirs, env_.clock->wall()));
   SKIFF_CO_CHECK(
       membership::check_settings((*body)["settings"], membership::cluster_settings(options_)));
+  SKIFF_CO_TRY(const auto supported,
+               store::ClusterVersions::parse((*body)["clusterVersions"].as_string()));
+  SKIFF_CO_TRY(const auto cluster_version, store::read_cluster_version(registry_.store()));
+  SKIFF_CO_CHECK(supported.check(cluster_version));
   membership::ServerRecord record;
   record.name = (*body)["name"].as_string();
   record.id = (*body)["id"].as_string();
@@ -177,6 +186,26 @@ Task<ClusterApi::Response> ClusterApi::node_certificate(const http::Request* req
   co_return api::Value::object({{"certificate", std::move(fresh)}});
 }
 
+Task<ClusterApi::Response> ClusterApi::upgrade(bool finalize) {
+  http::ClientOptions options;
+  options.tls = membership::peer_tls(identity_);
+  http::Client peers(env_, std::move(options));
+  SKIFF_CO_TRY(const std::vector<membership::MemberVersion> members,
+               co_await membership::list_member_versions(&peers, &registry_, &membership_));
+  const Result<store::ClusterVersion> agreed = membership::agreed_cluster_version(members);
+  if (finalize) {
+    if (!agreed) co_return agreed.error();
+    SKIFF_CO_CHECK(co_await membership::raise_cluster_version(&registry_.store(), *agreed));
+  }
+  SKIFF_CO_TRY(const store::ClusterVersion version, store::read_cluster_version(registry_.store()));
+  api::Value out = api::Value::object();
+  out.set("clusterVersion", version);
+  if (agreed) out.set("agreedVersion", *agreed);
+  if (!agreed) out.set("error", agreed.error().message);
+  for (const auto& member : members) out.member("members").push_back(member.to_value());
+  co_return out;
+}
+
 Task<ClusterApi::Response> ClusterApi::status(bool local) {
   Response out = co_await servers(local);
   if (out && !local && membership_.shared()) co_await measure_readiness(&*out);
@@ -191,6 +220,7 @@ Task<ClusterApi::Response> ClusterApi::servers(bool local) {
   out.set("revision", registry_.store().revision());
   out.set("compacted", registry_.store().compacted());
   out.set("servedBy", options_.node_name);
+  out.set("clusterVersions", store::ClusterVersions::supported().to_string());
   const auto longest_iteration =
       std::chrono::duration_cast<std::chrono::milliseconds>(LoopLatency::longest());
   out.set("longestTurnMs", static_cast<std::int64_t>(longest_iteration.count()));

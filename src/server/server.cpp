@@ -16,6 +16,7 @@
 #include "skiff/cli/kubeconfig_file.hpp"
 #include "skiff/client/endpoints.hpp"
 #include "skiff/membership/certificates.hpp"
+#include "skiff/membership/cluster_version.hpp"
 #include "skiff/membership/encryption.hpp"
 #include "skiff/membership/kubernetes_release.hpp"
 #include "skiff/membership/membership.hpp"
@@ -38,6 +39,7 @@
 #include "skiff/server/cluster_api.hpp"
 #include "skiff/server/mux.hpp"
 #include "skiff/store/format.hpp"
+#include "tls_options.hpp"
 
 namespace skiff::server {
 namespace {
@@ -45,20 +47,6 @@ namespace {
 using netlink::IpAddress;
 using netlink::Prefix;
 using netlink::Ranges;
-
-http::TlsServerOptions api_tls(const membership::Identity& identity) {
-  http::TlsServerOptions tls;
-  tls.identity = membership::tls_identity(identity.server);
-  tls.client_ca_pem = identity.client_ca_pem;
-  return tls;
-}
-
-http::TlsClientOptions node_client_tls(const membership::Identity& identity) {
-  http::TlsClientOptions tls;
-  tls.ca_pem = identity.ca_pem;
-  tls.identity = membership::tls_identity(identity.kubelet_client);
-  return tls;
-}
 
 class Server {
  public:
@@ -93,6 +81,7 @@ class Server {
       while (!stop_requested_) co_await stop_signal_.wait();
       log::info("server", "stopping; pods keep running");
       if (address_lost_) *exit_code = process::kRestartExitCode;
+      if (version_unsupported_) *exit_code = 1;
     }
     shutdown_timer_.cancel();  // pods have their own grace periods
     supervision_.stop_restarting();
@@ -146,6 +135,8 @@ class Server {
     if (options_.cluster_reset) co_return Result<void>();
     mux_.explain_unavailability([this] { return membership_->check(); });
     co_await membership_->wait_for_state(store_.get());
+    SKIFF_CO_CHECK(
+        co_await membership::adopt_cluster_version(&clock_, store_.get(), membership_.get()));
     SKIFF_CO_CHECK(co_await membership::select_release(env_, store_.get(), &options_));
     SKIFF_CO_CHECK(co_await start_api());
     SKIFF_CO_CHECK(write_startup_files());
@@ -409,6 +400,8 @@ class Server {
   void start_maintenance() {
     supervise(env_, "membership", core_tasks_,
               [this](TaskGroup& group) { membership_->start(group, [this] { request_stop(); }); });
+    supervise(env_, "cluster-version", core_tasks_,
+              [this](TaskGroup& group) { group.spawn("cluster version", watch_version()); });
     supervise(env_, "encryption", core_tasks_, [this](TaskGroup& group) {
       encryption_->start(group, *store_, [this] { return membership_->old_entries_compacted(); });
     });
@@ -426,6 +419,15 @@ class Server {
     if (!node_ip_detected_) return;
     supervise(env_, "node-address", core_tasks_,
               [this](TaskGroup& group) { group.spawn("own address", watch_address()); });
+  }
+
+  // This server may have been rolled back just as the upgrade was finalized.
+  Task<void> watch_version() {
+    const Error error =
+        co_await membership::follow_cluster_version(&clock_, store_.get(), membership_.get());
+    process::report_start(options_.data_dir, error);
+    version_unsupported_ = true;
+    request_stop();
   }
 
   // Only new connections use the new certificates.
@@ -560,6 +562,7 @@ class Server {
   bool listening_ = false;
   bool node_ip_detected_ = false;  // the node IP was autodetected
   bool address_lost_ = false;
+  bool version_unsupported_ = false;
   const char* stopping_ = "the startup";  // the part that stop() waits for
   agent::WorkerCidrs ranges_;
   std::string service_ip_;

@@ -7,6 +7,8 @@
 //   GET    status              servers, roles, lag and measured readiness; ?local=true: only this
 //                              server's view, without contacting the others
 //   DELETE servers/NAME        removes a server
+//   GET    upgrade             the cluster version, and which versions each member supports
+//   POST   upgrade/finalize    raises the cluster version if all members support a newer one
 //   GET    encryption          key IDs and the progress of key rotation
 //   POST   encryption/keys     {"key": TEXT, "encrypt": BOOL}
 //   POST   encryption/reload   reloads the keys from their file or command
@@ -26,8 +28,8 @@ class ClusterApi final : public http::Handler {
   static constexpr std::string_view kBootstrapPaths[] = {"/skiff/v1/ca", "/skiff/v1/join",
                                                          "/skiff/v1/node-certificate"};
   // Path prefixes that must only be reachable through ApiServer::mount().
-  static constexpr std::string_view kAuthorizedPaths[] = {"/skiff/v1/status", "/skiff/v1/servers/",
-                                                          "/skiff/v1/encryption"};
+  static constexpr std::string_view kAuthorizedPaths[] = {
+      "/skiff/v1/status", "/skiff/v1/servers/", "/skiff/v1/upgrade", "/skiff/v1/encryption"};
 
   // All arguments outlive this.
   ClusterApi(Env env, const process::ServerOptions& options, const membership::Identity& identity,
@@ -46,6 +48,7 @@ class ClusterApi final : public http::Handler {
   Task<Response> join(const http::Request* request);
   Task<Response> node_certificate(const http::Request* request);
   Task<Response> remove_server(std::string name);
+  Task<Response> upgrade(bool finalize);
   Task<Response> status(bool local);
   Task<Response> servers(bool local);
   Task<void> measure_readiness(api::Value* report);

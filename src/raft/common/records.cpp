@@ -1,5 +1,6 @@
 #include "common/records.hpp"
 
+#include <algorithm>
 #include <set>
 
 #include "skiff/http/message.hpp"
@@ -12,7 +13,8 @@ using store::Record;
 
 namespace {
 
-constexpr char kRecordsVersion = 2;
+// The format that is written at each cluster version, from the first. All of them are read.
+constexpr char kRecordsVersions[] = {2};
 constexpr std::size_t kMaxServers = 64;
 
 constexpr std::uint64_t kErase = 1;
@@ -86,12 +88,15 @@ Result<Record> get_record(WireReader& in, const store::Encryptor* encryptor) {
 
 }  // namespace
 
-std::string encode_records(std::span<const Record> records, const store::Encryptor* encryptor) {
+std::string encode_records(std::span<const Record> records, const store::Encryptor* encryptor,
+                           store::ClusterVersion cluster_version) {
+  const auto index = static_cast<std::size_t>(cluster_version - store::kFirstClusterVersion);
+  SKIFF_ASSERT(index < std::size(kRecordsVersions), "the cluster version has no record format");
   std::string body;
   std::size_t size = 16;
   for (const Record& r : records) size += r.item->key.size() + r.item->value.size() + 160;
   body.reserve(size);
-  body.push_back(kRecordsVersion);
+  body.push_back(kRecordsVersions[index]);
   body.append(8, '\0');  // the checksum
   put_number(body, records.size());
   for (const Record& record : records) put_record(body, record, encryptor);
@@ -105,9 +110,11 @@ Result<std::vector<Record>> decode_records(std::string_view bytes,
                                            const store::Encryptor* encryptor) {
   if (bytes.empty()) return damaged("an entry of the log");
   if (bytes.front() == 1) return store::obsolete_format("a Raft log entry");
-  if (bytes.front() != kRecordsVersion) {
-    return Error{Code::internal,
-                 "an entry of the log was written by a newer skiff: upgrade this server"};
+  if (std::ranges::count(kRecordsVersions, bytes.front()) == 0) {
+    // Another code would bring the advice for corrupt data, which is to replace it.
+    return Error{Code::method_not_allowed,
+                 "an entry of the log was written by a newer skiff; install a newer skiff, because "
+                 "a finalized upgrade is permanent"};
   }
   if (bytes.size() < 9) return damaged("an entry of the log");
   const std::string_view body = bytes.substr(9);

@@ -9,10 +9,13 @@
 
 namespace skiff::raft {
 
-// Version, checksum, records. Values of keys that `encryptor` covers are encrypted.
+// Version, checksum, records. Values of keys that `encryptor` covers are encrypted. The format is
+// that of `cluster_version`, which this build must support.
 std::string encode_records(std::span<const store::Record> records,
-                           const store::Encryptor* encryptor);
-// Fails with internal if corrupt, or with the `Encryptor`'s error if a value cannot be decrypted.
+                           const store::Encryptor* encryptor,
+                           store::ClusterVersion cluster_version = store::kFirstClusterVersion);
+// Fails with internal if corrupt, with method_not_allowed for a later release's format, or with the
+// `Encryptor`'s error if a value cannot be decrypted.
 Result<std::vector<store::Record>> decode_records(std::string_view bytes,
                                                   const store::Encryptor* encryptor);
 

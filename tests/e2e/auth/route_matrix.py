@@ -37,6 +37,8 @@ API_ROUTES = [
     ("POST", "/skiff/v1/node-certificate", EVERYONE, 422),  # the same
     ("GET", "/skiff/v1/status", URL_READERS | {"server"}, 200),
     ("DELETE", "/skiff/v1/servers/absent", ADMIN, 404),
+    ("GET", "/skiff/v1/upgrade", URL_READERS, 200),
+    ("POST", "/skiff/v1/upgrade/finalize", ADMIN, 200),
     ("GET", "/skiff/v1/encryption", URL_READERS, 200),
     ("POST", "/skiff/v1/encryption/keys", ADMIN, 400),
     ("POST", "/skiff/v1/encryption/reload", ADMIN, 200),

@@ -33,6 +33,7 @@ class Server:
         self.state = harness.state_dir(self.data)
         self.log = open(testbed.directory / f"{name}.log", "ab")
         self.process = None
+        self.binary = SKIFF
         self.plug_in(self.space)
 
     def plug_in(self, space):
@@ -53,7 +54,7 @@ class Server:
                 "netns",
                 "exec",
                 self.space,
-                SKIFF,
+                self.binary,
                 "server",
                 "--data-dir",
                 str(self.data),
@@ -168,7 +169,7 @@ class Agent(Server):
             "netns",
             "exec",
             self.space,
-            SKIFF,
+            self.binary,
             "agent",
             "--data-dir",
             str(self.data),

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""A node with --node-pod-security refuses what the API server has admitted."""
+"""A node with --node-pod-security refuses what the API server has admitted. unit.kubelet covers what only an API server
+without validation could send."""
 import json
 import sys
 
