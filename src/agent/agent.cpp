@@ -192,6 +192,7 @@ class Agent {
   void choose_node_ip() {
     node_ip_detected_ = options_.node_ip.empty();
     for (const netlink::IpAddress& server : ranges_.server_addresses) {
+      if (server.loopback()) continue;  // other machines could not reach that source address
       if (options_.node_ip.empty()) options_.node_ip = source_address_for(server.to_string());
     }
     if (options_.node_ip.empty()) options_.node_ip = any_host_address();

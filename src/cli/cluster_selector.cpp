@@ -60,6 +60,15 @@ ClusterTarget target_of_data_dir(const std::string& data_dir) {
   return {data_dir + "/kubeconfig", "", data_dir, std::nullopt, std::nullopt};
 }
 
+ClusterTarget target_of_own_node() {
+  ClusterTarget target = target_of_data_dir(node_data_dir());
+  // The node of a hardened installation is an agent, whose kubeconfig is not an administrator's.
+  if (target.data_dir == installed_data_dir() && ::access(kHardenedKubeconfig, R_OK) == 0) {
+    target.kubeconfig = kHardenedKubeconfig;
+  }
+  return target;
+}
+
 // `paths` is a list like $KUBECONFIG. An empty `context` is the current one.
 Result<ClusterTarget> target_of_context(const std::string& paths, const std::string& context) {
   SKIFF_TRY(Value config, read_kubeconfigs(paths));
@@ -141,7 +150,7 @@ Result<ClusterTarget> ClusterSelector::select() const {
   const auto current = current_target();
   if (!is_node_data_dir(node_data_dir())) return current;
   if (!current || current->context.empty() || (!current->local && !current->root_cluster)) {
-    return target_of_data_dir(node_data_dir());
+    return target_of_own_node();
   }
   if (!getenv_or_empty("KUBECONFIG").empty() || !is_node_in_service(node_data_dir()))
     return current;

@@ -1,5 +1,6 @@
 // Edits the user's kubeconfig.
 #include "skiff/cli/kubeconfig_file.hpp"
+#include "skiff/cli/paths.hpp"
 
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -301,6 +302,7 @@ std::string find_kubeconfig(const std::string& given) {
   if (const std::string from_environment = getenv_or_empty("KUBECONFIG"); !from_environment.empty())
     return from_environment;
   const std::string home = getenv_or_empty("HOME").empty() ? "." : getenv_or_empty("HOME");
+  if (::access(kHardenedKubeconfig, R_OK) == 0) return kHardenedKubeconfig;
   // The default data directory of `skiff server`.
   const std::string xdg = getenv_or_empty("XDG_DATA_HOME");
   const std::string data = xdg.empty() ? home + "/.local/share" : xdg;

@@ -88,7 +88,7 @@ def untested_commands(text, tests):
 
 
 def known_tests():
-    return {"e2e." + path.stem for path in ROOT.glob("tests/e2e/*/*.py") if path.parent.name != "lib"}
+    return {"e2e." + path.stem for path in ROOT.glob("tests/e2e/*/*.py") if path.parent.name != "lib"} | {"vm.systemd"}
 
 
 def missing_security_tests(tests):

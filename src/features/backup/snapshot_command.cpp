@@ -342,6 +342,10 @@ Result<void> find_data_dir(SnapshotArguments& requested) {
   const bool needs_files = restores || !requested.passphrase_file.empty();
   SKIFF_TRY(const cli::ClusterTarget target,
             needs_files ? requested.cluster.select_data_dir() : requested.cluster.select());
+  if (needs_files && ::access((target.data_dir + "/agent.json").c_str(), F_OK) == 0) {
+    return bad_request(target.data_dir +
+                       " is the data directory of an agent; give a server's with --data-dir");
+  }
   requested.data_dir = target.data_dir;
   if (needs_files) requested.cluster = {"", "", "", target.data_dir};
   requested.local = target.local.has_value();

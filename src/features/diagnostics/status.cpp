@@ -10,6 +10,7 @@
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/cli/output_flag.hpp"
+#include "skiff/cli/paths.hpp"
 #include "skiff/cli/quoting.hpp"
 #include "skiff/client/http_client.hpp"
 #include "skiff/diagnostics/health.hpp"
@@ -230,6 +231,7 @@ Task<Result<void>> show_status(Env env, StatusArguments arguments) {
   std::error_code ec;
   Result<void> result;
   if (selected && !selected->data_dir.empty() && !arguments.output.json() &&
+      selected->kubeconfig != cli::kHardenedKubeconfig &&
       std::filesystem::exists(selected->data_dir + "/agent.json", ec)) {
     const std::string name = process::NodeRecord::read(selected->data_dir).node_name;
     result = co_await show_agent_status(env, arguments, name);

@@ -7,6 +7,7 @@
 #include <filesystem>
 
 #include "commands.hpp"
+#include "hardened.hpp"
 #include "install_record.hpp"
 #include "service_manager.hpp"
 #include "skiff/agent/addresses.hpp"
@@ -69,6 +70,14 @@ Value as_settings(const std::vector<std::string>& flags) {
   return out;
 }
 
+std::vector<std::string> as_flags(const Value& settings) {
+  std::vector<std::string> out;
+  for (const auto& [name, value] : settings.members()) {
+    out.push_back("--" + std::string(name) + (value.is_string() ? "=" + value.as_string() : ""));
+  }
+  return out;
+}
+
 // The service does not inherit this command's environment, so its settings are saved like flags.
 Result<std::vector<std::string>> with_environment(std::vector<std::string> flags, bool agent) {
   const Value given = as_settings(flags);
@@ -90,23 +99,25 @@ Result<std::vector<std::string>> with_environment(std::vector<std::string> flags
   return flags;
 }
 
-// Keeps the settings of a previous installation unless `flags` overrides them.
-Result<void> write_config(const std::vector<std::string>& flags) {
+Result<Value> read_saved_settings(const char* path) {
   std::error_code ec;
-  const bool exists = fs::exists(cli::kInstalledConfig, ec);
-  if (exists && flags.empty()) return {};
-  Value settings = Value::object();
-  if (exists) {
-    SKIFF_TRY(settings, cli::read_yaml_file(cli::kInstalledConfig));
-  }
+  if (!fs::exists(path, ec)) return Value::object();
+  return cli::read_yaml_file(path);
+}
+
+// Keeps the settings of a previous installation unless `flags` overrides them.
+Result<void> write_config(const char* path, const std::vector<std::string>& flags) {
+  std::error_code ec;
+  if (fs::exists(path, ec) && flags.empty()) return {};
+  SKIFF_TRY(Value settings, read_saved_settings(path));
   const Value from_flags = as_settings(flags);
   for (const api::Member& m : from_flags.members()) settings.set(m.name, m.value);
   std::string text =
       "# Keys are the flags of `skiff server` (or `skiff agent`) without the leading dashes.\n";
   if (!settings.empty()) text += api::to_yaml(settings);
   // Private, because it may contain tokens. A symlink that the administrator made is kept.
-  const fs::path target = fs::canonical(cli::kInstalledConfig, ec);
-  return files::write_private(ec ? cli::kInstalledConfig : target.string(), text);
+  const fs::path target = fs::canonical(path, ec);
+  return files::write_private(ec ? path : target.string(), text);
 }
 
 Result<void> record_binaries() {
@@ -141,24 +152,58 @@ Result<void> keep_previous_binary(const std::string& program) {
   return files::sync_parent_directory(previous);
 }
 
-// An agent that has not joined yet may wait for its server for any time, so it only has to run.
+bool has_joined(const std::string& data_dir) {
+  return ::access((data_dir + "/agent.json").c_str(), F_OK) == 0;
+}
+
+Task<bool> is_api_ready(Env env, std::string kubeconfig) {
+  cli::ClusterSelector selector;
+  selector.kubeconfig = kubeconfig;
+  const auto client = co_await cli::make_client(env, selector);
+  if (!client) co_return false;
+  http::ClientRequest request;
+  request.url = "/readyz";
+  request.timeout = 5s;
+  const auto response = co_await (*client)->request(std::move(request));
+  co_return response && response->status == 200;
+}
+
+// An agent that has not joined yet may wait for its server for any time, so it only has to run,
+// unless that server is on this machine.
 Task<bool> wait_ready(Env env, const ServiceManager* service, process::ServerOptions options) {
-  std::error_code ec;
-  const bool joined = options.agent && fs::exists(options.data_dir + "/agent.json", ec);
+  const bool must_join = options.agent && (service->is_hardened() || has_joined(options.data_dir));
   const TimePoint deadline = env.clock->now() + kTimeout;
   while (env.clock->now() < deadline) {
     co_await env.clock->sleep_for(options.agent ? 2s : 100ms);
-    if (!service->active() || (joined && Upgrade(options.data_dir).pending())) continue;
+    if (!service->active()) continue;
+    if (must_join && (!has_joined(options.data_dir) || Upgrade(options.data_dir).pending()))
+      continue;
     if (options.agent) co_return true;
-    const auto client = co_await cli::make_admin_client(env, options.data_dir);
-    if (!client) continue;
-    http::ClientRequest request;
-    request.url = "/readyz";
-    request.timeout = 5s;
-    const auto response = co_await (*client)->request(std::move(request));
-    if (response && response->status == 200) co_return true;
+    auto probing = is_api_ready(env, options.kubeconfig());
+    if (co_await std::move(probing)) co_return true;
   }
   co_return false;
+}
+
+// Starts the control plane of a hardened installation, and lets a new agent join it.
+Task<Result<void>> start_control_plane(Env env, ServiceManager* service, std::string agent_dir) {
+  bool ready = false;
+  const TimePoint deadline = env.clock->now() + kTimeout;
+  const bool started = service->restart_control_plane().has_value();
+  while (started && !ready && env.clock->now() < deadline) {
+    co_await env.clock->sleep_for(100ms);
+    auto probing = is_api_ready(env, cli::kHardenedKubeconfig);
+    ready = co_await std::move(probing);
+  }
+  if (!ready) {
+    co_return unavailable(
+        "the control plane failed to become ready; see the log (journalctl -u "
+        "skiff-control-plane)");
+  }
+  if (has_joined(agent_dir)) co_return Result<void>();
+  SKIFF_CO_TRY(const std::string token, create_agent_token());
+  const std::vector<std::string> flags(1, "--token=" + token);
+  co_return write_config(cli::kInstalledConfig, flags);
 }
 
 Task<Result<void>> check_node_ready(Env env, std::string data_dir) {
@@ -203,6 +248,9 @@ struct Installation {
   Installer installer = Installer::skiff;
   std::vector<std::string> flags;
   process::ServerOptions options;  // with `flags` applied
+  // The same for a hardened installation's control plane. The above are then the agent's.
+  std::vector<std::string> control_plane_flags;
+  std::optional<process::ServerOptions> control_plane;
 };
 
 Result<process::ServerOptions> parse_options(bool agent, const std::vector<std::string>& flags) {
@@ -214,6 +262,10 @@ Task<Result<void>> start_service(Env env, ServiceManager* service, bool agent) {
   const std::vector<std::string> config_flags{"--config", cli::kInstalledConfig};
   SKIFF_CO_TRY(const process::ServerOptions options, parse_options(agent, config_flags));
   process::exempt_cluster_from_proxy(options);
+  if (service->is_hardened()) {
+    auto starting = start_control_plane(env, service, options.data_dir);
+    SKIFF_CO_CHECK(co_await std::move(starting));
+  }
   const Result<void> started = service->restart();
   const bool ready = started && co_await wait_ready(env, service, options);
   if (ready) co_return Result<void>();
@@ -223,13 +275,18 @@ Task<Result<void>> start_service(Env env, ServiceManager* service, bool agent) {
 Result<void> write_settings(const Installation& requested) {
   // Files that the administrator wrote are not recorded, and so outlive the installation.
   std::vector<sys::HostChange> created;
-  for (const char* path : {cli::kInstalledConfig, kEnvironmentFile}) {
+  for (const char* path :
+       {cli::kInstalledConfig, kEnvironmentFile, kControlPlaneConfig, cli::kHardenedKubeconfig}) {
     std::error_code ec;
     if (fs::exists(fs::symlink_status(path, ec))) continue;
     created.push_back({sys::HostChange::Kind::file, path});
     SKIFF_CHECK(install_record().add(created.back()));
   }
-  SKIFF_CHECK(write_config(requested.flags));
+  SKIFF_CHECK(write_config(cli::kInstalledConfig, requested.flags));
+  if (requested.control_plane) {
+    SKIFF_CHECK(write_config(kControlPlaneConfig, requested.control_plane_flags));
+    SKIFF_CHECK(write_admin_kubeconfig(*requested.control_plane));
+  }
   SKIFF_CHECK(process::save_proxy_environment(kEnvironmentFile));
   for (const sys::HostChange& file : created) {
     if (::access(file.name.c_str(), F_OK) != 0) install_record().forget(file);
@@ -237,8 +294,15 @@ Result<void> write_settings(const Installation& requested) {
   return {};
 }
 
-ServiceSpec service_spec(const process::ServerOptions& options) {
+Result<void> restart_services(ServiceManager& service) {
+  SKIFF_CHECK(service.restart_control_plane());
+  return service.restart();
+}
+
+ServiceSpec service_spec(const Installation& requested) {
+  const process::ServerOptions& options = requested.options;
   ServiceSpec spec;
+  spec.hardened = requested.control_plane.has_value();
   spec.command = std::string(kInstalledProgram) + (options.agent ? " agent" : " server") +
                  " --config " + cli::kInstalledConfig;
   std::error_code ec;
@@ -256,17 +320,17 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
   const bool packaged = requested.installer == Installer::package;
   const std::string path = program_of(requested.installer);
   SKIFF_CO_CHECK(keep_previous_binary(path));
-  if (!packaged) SKIFF_CO_CHECK(service->install(service_spec(requested.options)));
+  if (!packaged) SKIFF_CO_CHECK(service->install(service_spec(requested)));
   SKIFF_CO_CHECK(service->stop());
-  // A newer version may change how the state is written. A Raft member must keep the state it has
-  // acknowledged, however, so its data is never rolled back.
+  // The copy of the state guards against a faulty new version. A Raft member must keep what it has
+  // acknowledged, however, and a hardened control plane's files are not root's to handle.
   std::error_code ec;
   const bool is_single_server = !agent && !fs::exists(data_dir + "/server.json", ec);
   Upgrade upgrade(data_dir);
   if (const Result<void> begun = upgrade.begin(is_single_server); !begun) {
     // On a full disk, for example. The service must not stay stopped.
     upgrade.finish();
-    SKIFF_CO_CHECK(service->restart());
+    SKIFF_CO_CHECK(restart_services(*service));
     co_return annotate(begun.error(), "the upgrade was cancelled");
   }
   Result<void> done = packaged ? Result<void>() : write_settings(requested);
@@ -298,7 +362,7 @@ Result<void> recover_upgrade(ServiceManager* service, Installer installer) {
   if (!upgrade.pending()) return {};
   SKIFF_CHECK(upgrade.roll_back(program_of(installer)));
   std::fprintf(stderr, "skiff install: rolled back an interrupted upgrade; run it again\n");
-  return service != nullptr ? service->restart() : Result<void>();
+  return service != nullptr ? restart_services(*service) : Result<void>();
 }
 
 // Replaces only the binary: the service and its configuration belong to the package.
@@ -324,16 +388,20 @@ Task<Result<void>> install(Env env, ServiceManager* service, Installation reques
   } else {
     SKIFF_CO_CHECK(write_settings(requested));
     if (!in_place) SKIFF_CO_CHECK(program.commit());
-    SKIFF_CO_CHECK(service->install(service_spec(options)));
+    SKIFF_CO_CHECK(service->install(service_spec(requested)));
     SKIFF_CO_CHECK(co_await start_service(env, service, options.agent));
   }
   std::printf("skiff is running under %s and starts at boot. Configuration: %s\n",
               std::string(service->name()).c_str(), cli::kInstalledConfig);
-  if (!options.agent) {
-    std::printf("\n  export KUBECONFIG=%s\n  skiff kubectl get nodes\n",
-                options.kubeconfig().c_str());
+  if (requested.control_plane) {
+    std::printf("The control plane runs without root. Its configuration: %s\n",
+                kControlPlaneConfig);
   }
-  if (options.agent && !fs::exists(options.data_dir + "/agent.json", ec)) {
+  if (!options.agent || requested.control_plane) {
+    const std::string kubeconfig = options.agent ? cli::kHardenedKubeconfig : options.kubeconfig();
+    std::printf("\n  export KUBECONFIG=%s\n  skiff kubectl get nodes\n", kubeconfig.c_str());
+  }
+  if (options.agent && !has_joined(options.data_dir)) {
     std::printf("\nThe agent has not joined its cluster yet; skiff status shows the cause.\n");
   } else if (!options.disabled("kubelet")) {
     co_await wait_for_node(env, options.data_dir);
@@ -347,18 +415,66 @@ Task<Result<void>> install(Env env, ServiceManager* service, Installation reques
   co_return Result<void>();
 }
 
-// Validates the settings before anything is changed.
-Result<Installation> plan_installation(std::vector<std::string> flags, bool agent) {
-  Installation out;
-  SKIFF_TRY(out.flags, with_environment(std::move(flags), agent));
-  // Required settings may come from an earlier installation or a drop-in file.
-  std::vector<std::string> settings = out.flags;
+// Required settings may come from an earlier installation or a drop-in file.
+Result<process::ServerOptions> parse_with_saved(bool agent, std::vector<std::string> flags,
+                                                const std::string& config) {
   std::error_code ec;
-  if (fs::exists(cli::kInstalledConfig, ec) ||
-      fs::exists(cli::kInstalledConfig + std::string(".d"), ec)) {
-    settings.insert(settings.end(), {"--config", cli::kInstalledConfig});
+  if (fs::exists(config, ec) || fs::exists(config + ".d", ec)) {
+    flags.insert(flags.end(), {"--config", config});
   }
-  SKIFF_TRY(out.options, parse_options(agent, settings));
+  return parse_options(agent, flags);
+}
+
+// Divides `out.flags` between the two services.
+Result<void> plan_control_plane(Installation& out) {
+  HardenedSettings saved;
+  SKIFF_TRY(saved.agent, read_saved_settings(cli::kInstalledConfig));
+  SKIFF_TRY(saved.control_plane, read_saved_settings(kControlPlaneConfig));
+  if (::access((std::string(kControlPlaneConfig) + ".d").c_str(), F_OK) == 0) {
+    return bad_request(std::string("the control plane reads no drop-in files; move them into ") +
+                       kControlPlaneConfig);
+  }
+  const auto current = parse_with_saved(true, {"--server=https://unused"}, cli::kInstalledConfig);
+  if (!current) return annotate(current.error(), "the agent's settings");
+  SKIFF_TRY(HardenedSettings settings,
+            divide_settings(as_settings(out.flags), saved, current->node_name));
+  out.control_plane_flags = as_flags(settings.control_plane);
+  SKIFF_TRY(out.control_plane,
+            parse_with_saved(false, out.control_plane_flags, kControlPlaneConfig));
+  const std::string url = local_url(*out.control_plane);
+  if (saved.agent["server"].as_string() != url) settings.agent.set("server", url);
+  out.flags = as_flags(settings.agent);
+  return {};
+}
+
+enum class Mode : std::uint8_t { server, agent, hardened };
+
+// An upgrade keeps the mode.
+Result<Mode> choose_mode(const ServiceManager& service, bool agent, bool hardened) {
+  if (!hardened && !service.is_hardened()) {
+    return agent || service.runs_agent() ? Mode::agent : Mode::server;
+  }
+  if (agent) {
+    return bad_request(
+        "a hardened installation includes a server; to harden an agent, give it --seccomp-default "
+        "and --node-pod-security baseline");
+  }
+  if (!service.supports_hardening()) return bad_request("--hardened requires systemd");
+  if (has_joined(cli::installed_data_dir()) && !has_control_plane_data()) {
+    return Error{Code::conflict, "this machine is an agent; run skiff uninstall first"};
+  }
+  return Mode::hardened;
+}
+
+// Validates the settings before anything is changed.
+Result<Installation> plan_installation(std::vector<std::string> flags, Mode mode) {
+  const bool agent = mode != Mode::server;
+  Installation out;
+  SKIFF_TRY(out.flags, with_environment(std::move(flags), mode == Mode::agent));
+  if (mode == Mode::hardened) SKIFF_CHECK(plan_control_plane(out));
+  SKIFF_TRY(out.options, parse_with_saved(agent, out.flags, cli::kInstalledConfig));
+  if (out.control_plane) SKIFF_CHECK(check_hardened_options(*out.control_plane, out.options));
+  std::error_code ec;
   if (agent && fs::exists(out.options.data_dir + "/pki/ca.key", ec)) {
     return Error{Code::conflict, "this machine is a server; run skiff uninstall first"};
   }
@@ -376,12 +492,16 @@ int fail_command(const char* command, const std::string& reason) {
 
 int install_main(std::vector<std::string> args) {
   bool agent = false;
+  bool hardened = false;
   bool recover = false;
   bool packaged = false;
   bool help = false;
   cli::Flags flags;
   flags.add("agent", &agent, "",
             "install an agent node instead of a server; an upgrade keeps the role");
+  flags.add("hardened", &hardened, "",
+            "run the control plane without root, beside an agent that refuses privileged pods; "
+            "requires systemd");
   flags.add("recover", &recover, "",
             "only roll back an interrupted upgrade, as the service does before it starts");
   flags.add("packaged", &packaged, "",
@@ -391,7 +511,7 @@ int install_main(std::vector<std::string> args) {
   if (!rest) return fail_command("install", rest.error().message);
   if (help) {
     std::printf(
-        "usage: skiff install [-- SERVER FLAGS]\n"
+        "usage: skiff install [--hardened] [-- SERVER FLAGS]\n"
         "       skiff install --agent -- --server URL --token TOKEN\n\n"
         "Installs and starts skiff as a system service. To upgrade, run it again with a newer "
         "binary:\n"
@@ -417,7 +537,8 @@ int install_main(std::vector<std::string> args) {
     return cli::run_command("install",
                             [&](Env env) { return upgrade_package(env, service->get(), agent); });
   }
-  const auto requested = plan_installation(*rest, agent || (*service)->runs_agent());
+  const Result<Mode> mode = choose_mode(**service, agent, hardened);
+  const auto requested = mode ? plan_installation(*rest, *mode) : mode.error();
   if (!requested) return fail_command("install", requested.error().message);
   return cli::run_command("install",
                           [&](Env env) { return install(env, service->get(), *requested); });

@@ -8,8 +8,10 @@
 #include <filesystem>
 #include <fstream>
 
+#include "hardened.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
+#include "upgrade.hpp"
 
 namespace skiff::install {
 namespace {
@@ -65,6 +67,62 @@ constexpr fs::perms kFileMode =
 constexpr fs::perms kExecutableMode =
     kFileMode | fs::perms::owner_exec | fs::perms::group_exec | fs::perms::others_exec;
 
+// DynamicUser also makes the file system read-only, except for StateDirectory and a private /tmp.
+// The agent starts later, so that it never sees an upgrade that is being rolled back.
+std::string control_plane_unit(const ServiceSpec& spec) {
+  constexpr std::string_view kFormat = R"([Unit]
+Description=skiff: control plane without root
+After=network-online.target nss-lookup.target
+Wants=network-online.target
+Before=skiff.service
+StartLimitIntervalSec=0
+{}
+[Service]
+{}ExecStart={} server --data-dir {} --config ${{CREDENTIALS_DIRECTORY}}/config
+LoadCredential=config:{}
+EnvironmentFile=-{}
+Restart=always
+RestartSec=1
+WatchdogSec=120
+OOMScoreAdjust=-999
+LimitNOFILE=1048576
+
+DynamicUser=yes
+StateDirectory=skiff-control-plane
+StateDirectoryMode=0700
+UMask=0077
+CapabilityBoundingSet=
+NoNewPrivileges=yes
+InaccessiblePaths=-/run/dbus -/var/log
+ReadOnlyPaths=/sys/fs/cgroup
+PrivateDevices=yes
+PrivateIPC=yes
+ProtectClock=yes
+ProtectHome=yes
+ProtectHostname=yes
+ProtectKernelLogs=yes
+ProtectKernelModules=yes
+ProtectKernelTunables=yes
+ProtectProc=invisible
+RestrictAddressFamilies=AF_INET AF_INET6 AF_NETLINK AF_UNIX
+RestrictNamespaces=yes
+RestrictRealtime=yes
+LockPersonality=yes
+MemoryDenyWriteExecute=yes
+SystemCallArchitectures=native
+SystemCallFilter=@system-service
+SystemCallFilter=~@privileged
+SystemCallErrorNumber=EPERM
+
+[Install]
+WantedBy=multi-user.target
+)";
+  const std::string before =
+      spec.before_start.empty() ? "" : "ExecStartPre=-+" + spec.before_start + "\n";
+  return fmt::format(kFormat, mount_requirement(spec.data_dir), before, kInstalledProgram,
+                     kControlPlaneDataDir, kControlPlaneConfig, kEnvironmentFile);
+}
+
 class Systemd final : public ServiceManager {
  public:
   std::string_view name() const override { return "systemd"; }
@@ -97,24 +155,38 @@ TasksMax=infinity
 [Install]
 WantedBy=multi-user.target
 )";
+    if (spec.hardened) SKIFF_CHECK(write(kControlPlaneUnit, control_plane_unit(spec), kFileMode));
     SKIFF_CHECK(write(kUnit, unit, kFileMode));
     SKIFF_CHECK(run("systemctl daemon-reload"));
+    if (spec.hardened) SKIFF_CHECK(run("systemctl enable skiff-control-plane"));
     SKIFF_CHECK(run("systemctl enable skiff"));
     return flush_file_system(kUnit);
   }
   Result<void> restart() override { return run("systemctl restart skiff"); }
-  Result<void> stop() override { return run("systemctl stop skiff"); }
+  bool supports_hardening() const override { return true; }
+  bool is_hardened() const override { return ::access(kControlPlaneUnit, F_OK) == 0; }
+  Result<void> restart_control_plane() override {
+    return is_hardened() ? run("systemctl restart skiff-control-plane") : Result<void>();
+  }
+  Result<void> stop() override {
+    return run(is_hardened() ? "systemctl stop skiff skiff-control-plane" : "systemctl stop skiff");
+  }
   bool active() const override { return succeeds("systemctl is-active skiff"); }
   Result<void> remove() override {
-    std::error_code ec;
-    if (!fs::exists(kUnit, ec)) return {};
-    SKIFF_CHECK(run("systemctl disable --now skiff"));
-    fs::remove(kUnit, ec);
-    return run("systemctl daemon-reload");
+    for (const fs::path unit : {kUnit, kControlPlaneUnit}) {
+      std::error_code ec;
+      if (!fs::exists(unit, ec)) continue;
+      SKIFF_CHECK(run("systemctl disable --now " + unit.stem().string()));
+      fs::remove(unit, ec);
+      SKIFF_CHECK(run("systemctl daemon-reload"));
+    }
+    return {};
   }
 
  private:
   static constexpr const char* kUnit = "/etc/systemd/system/skiff.service";
+  static constexpr const char* kControlPlaneUnit =
+      "/etc/systemd/system/skiff-control-plane.service";
 };
 
 class OpenRc final : public ServiceManager {

@@ -15,6 +15,7 @@ struct ServiceSpec {
   std::string command;       // a program and its arguments, which need no quoting
   std::string before_start;  // likewise, or ""; its failure does not prevent the start
   std::string data_dir;      // the service waits for this directory's file system
+  bool hardened = false;     // also installs the control plane's service (hardened.hpp)
 };
 
 class ServiceManager {
@@ -28,6 +29,11 @@ class ServiceManager {
   virtual Result<void> install(const ServiceSpec& spec) = 0;
   // Whether the installed service runs `skiff agent`.
   virtual bool runs_agent() const = 0;
+  virtual bool supports_hardening() const { return false; }
+  // Whether the control plane has a service of its own. stop() and remove() then include it.
+  virtual bool is_hardened() const { return false; }
+  // Starts or restarts that service. Does nothing if there is none.
+  virtual Result<void> restart_control_plane() { return {}; }
   // Starts or restarts the service with the installed binary and configuration.
   virtual Result<void> restart() = 0;
   // Succeeds if the service is not running.

@@ -4,6 +4,7 @@
 #include <cstdio>
 
 #include "commands.hpp"
+#include "hardened.hpp"
 #include "install_record.hpp"
 #include "service_manager.hpp"
 #include "skiff/agent/cleanup.hpp"
@@ -23,6 +24,7 @@ namespace {
 
 struct UninstallArguments {
   std::string data_dir;
+  bool with_control_plane = false;  // that of a hardened installation
   bool keep_data = false;
   bool yes = false;
 };
@@ -43,9 +45,14 @@ Result<std::string> data_dir_to_uninstall(const std::string& given) {
 
 Result<void> confirm_data_deletion(const UninstallArguments& arguments) {
   SKIFF_TRY(const process::DataEntries entries, process::list_data(arguments.data_dir));
-  if (entries.own.empty()) return {};
-  std::printf("This deletes the cluster state and volumes in %s: %s\n", arguments.data_dir.c_str(),
-              join(entries.own, ", ").c_str());
+  if (entries.own.empty() && !arguments.with_control_plane) return {};
+  if (arguments.with_control_plane) {
+    std::printf("This deletes the control plane's data in %s\n", kControlPlaneDataDir);
+  }
+  if (!entries.own.empty()) {
+    std::printf("This deletes the cluster state and volumes in %s: %s\n",
+                arguments.data_dir.c_str(), join(entries.own, ", ").c_str());
+  }
   std::fflush(stdout);
   return arguments.yes ? Result<void>()
                        : cli::confirm_deletion("the data in " + arguments.data_dir);
@@ -53,6 +60,11 @@ Result<void> confirm_data_deletion(const UninstallArguments& arguments) {
 
 Result<void> remove_installation(const UninstallArguments& arguments,
                                  std::vector<std::string>& report) {
+  if (arguments.with_control_plane) {
+    if (!arguments.keep_data) SKIFF_CHECK(remove_control_plane_data());
+    report.push_back(std::string(arguments.keep_data ? "Kept" : "Removed") +
+                     " the control plane's data in " + kControlPlaneDataDir);
+  }
   if (arguments.keep_data) {
     report.push_back("Kept the data in " + arguments.data_dir);
   } else {
@@ -66,7 +78,8 @@ Result<void> remove_installation(const UninstallArguments& arguments,
   }
   // Last, because a repeated command needs the binary and the configuration.
   SKIFF_CHECK(install_record().undo(report));
-  for (const std::string path : {kInstalledProgram, cli::kInstalledConfig, kEnvironmentFile}) {
+  for (const std::string path :
+       {kInstalledProgram, cli::kInstalledConfig, kEnvironmentFile, kControlPlaneConfig}) {
     if (::access(path.c_str(), F_OK) != 0) continue;
     report.push_back("Kept " + path + ", which skiff install did not create");
   }
@@ -74,6 +87,9 @@ Result<void> remove_installation(const UninstallArguments& arguments,
 }
 
 Task<Result<void>> uninstall(Env env, UninstallArguments arguments) {
+  // Another directory belongs to a node that was started by hand.
+  arguments.with_control_plane =
+      has_control_plane_data() && (arguments.data_dir.empty() || install_record().exists());
   SKIFF_CO_TRY(arguments.data_dir, data_dir_to_uninstall(arguments.data_dir));
   const std::string data_dir = arguments.data_dir;
   if (!arguments.keep_data) SKIFF_CO_CHECK(confirm_data_deletion(arguments));

@@ -6,6 +6,7 @@
 
 #include <filesystem>
 
+#include "hardened.hpp"
 #include "service_manager.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
@@ -21,6 +22,8 @@ namespace fs = std::filesystem;
 constexpr const char* kPendingMarker = "/pending";
 constexpr const char* kConfirmedMarker = "/confirmed";
 constexpr const char* kStateFiles[] = {"/state.db", "/state.db-wal", "/state.db-mark"};
+constexpr const char* kSettingsFiles[] = {kEnvironmentFile, kControlPlaneConfig,
+                                          cli::kHardenedKubeconfig, cli::kInstalledConfig};
 
 std::string upgrade_directory(const std::string& data_dir) { return data_dir + "/before-upgrade"; }
 
@@ -76,7 +79,7 @@ Result<void> Upgrade::begin(bool with_state) {
   finish();
   SKIFF_CHECK(files::make_private_directory(directory_));
   if (!lock()) return Error{Code::conflict, "another upgrade is in progress"};
-  for (const char* path : {cli::kInstalledConfig, kEnvironmentFile}) {
+  for (const char* path : kSettingsFiles) {
     if (file_exists(path)) SKIFF_CHECK(copy_durably(path, saved_copy(directory_, path)));
   }
   for (const char* name : kStateFiles) {
@@ -105,8 +108,7 @@ Result<void> Upgrade::roll_back(const std::string& program) {
   }
   SKIFF_CHECK(replace_with_link(previous_program(program), program));
   if (!file_exists(saved_copy(directory_, kEnvironmentFile))) ::unlink(kEnvironmentFile);
-  SKIFF_CHECK(restore_settings(directory_, kEnvironmentFile));
-  SKIFF_CHECK(restore_settings(directory_, cli::kInstalledConfig));
+  for (const char* path : kSettingsFiles) SKIFF_CHECK(restore_settings(directory_, path));
   finish();
   return {};
 }

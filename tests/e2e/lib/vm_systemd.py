@@ -3,7 +3,8 @@
 The guest's root is an overlay of this machine's files and an ext4 disk, which keeps what the guest
 writes across boots. A power cut kills QEMU, so the guest's page cache is lost.
 
-The first step always runs, and the others depend on that one only."""
+The first step always runs, and the others depend on that one only. The name `hardened` selects the steps for
+`skiff install --hardened`."""
 import base64
 import contextlib
 import json
@@ -113,6 +114,7 @@ class Machine:
         self.home = pathlib.Path(tempfile.mkdtemp(prefix="skiff-vm-"))
         self.release = vm.fetch_kernel()
         self.process = None
+        self.environment = ""  # lines that precede each script
         (self.home / "root").mkdir()
         prepare = PREPARE.format(kernel=vm.KERNEL, resolved=fetch_resolved())
         modules = [*vm.FIRST_MODULES, "virtio_blk", "crc32c_generic", "ext4"]
@@ -171,7 +173,7 @@ class Machine:
 
     def run(self, script, ok=True):
         """Returns the output; with ok=False, None if the script fails."""
-        encoded = base64.b64encode(script.encode()).decode()
+        encoded = base64.b64encode((self.environment + script).encode()).decode()
         self.shell.sendall(f'sh -ec "$(echo {encoded} | base64 -d)" </dev/null 2>&1; echo "done $?"\n'.encode())
         status, text = self.read_result()
         check(not ok or status == 0, f"{script}: {text}")
@@ -186,7 +188,7 @@ class Machine:
         self.shell.close()
 
     def tail(self, lines):
-        journal = self.run(f"journalctl -u skiff -n {lines} -o cat", ok=False) if self.process.poll() is None else ""
+        journal = self.run(f"journalctl -u 'skiff*' -n {lines} -o cat", ok=False) if self.process.poll() is None else ""
         return harness.text_of(self.home / "console")[-3000:] + (journal or "")
 
     def shut_down(self, command):
@@ -435,6 +437,118 @@ def power_cuts_during_skiff_install_and_the_first_start():
     the_pod_runs()
 
 
+ADD_UPLINK = "ip link add uplink up type dummy; ip addr add 192.0.2.2/24 dev uplink; ip route add default via 192.0.2.1"
+CONTROL_PLANE = "skiff-control-plane"
+# Each of these succeeds for the single process, which is root.
+ATTEMPTS = {
+    "read the node's key": "cat /var/lib/skiff/pki/node.key",
+    "read a pod's token": "cat /run/skiff/volumes/pods/*/volumes/*/*/token",
+    "read container logs": "ls /var/log/pods",
+    "read /etc/shadow": "cat /etc/shadow",
+    "read a home directory": "cat /home/canary",
+    "see other processes": "cat /proc/1/cmdline",
+    "signal the agent": "kill -0 $(cat /etc/agent.pid)",
+    "write outside its directory": "touch /srv/open/file",
+    "change the binary": f"touch {INSTALLED}",
+    "change the kubeconfig": "touch /etc/skiff.kubeconfig",
+    "open a disk": "head -c 1 /dev/vda",
+    "read the kernel's log": "dmesg",
+    "write a sysctl": "echo box > /proc/sys/kernel/domainname",
+    "create a namespace": "unshare --user true",
+    "change the network": "ip link set lo up",
+    "control systemd": "systemctl set-environment A=b",
+}
+
+
+def a_hardened_installation_runs_pods():
+    machine.run(
+        f"""dpkg --admindir /tmp/dpkg -r skiff; {binary()} uninstall --yes; rm -rf /var/lib/skiff/test /etc/skiff.yaml
+        rm /etc/skiff.yaml.d/vm.yaml; {ADD_UPLINK}
+        {binary()} install --hardened -- --node-label from=flags --disable helm"""
+    )
+    machine.run("export KUBECONFIG=; skiff kubectl get nodes -l from=flags -o wide | grep 'box  *Ready.*192.0.2.2'")
+    machine.run(f"KUBECONFIG= skiff image import {machine.home}/box.tar")
+    machine.run(
+        "KUBECONFIG= skiff encryption status | grep secrets; KUBECONFIG= skiff status | tee /dev/stderr | grep 'Nothing needs attention'"
+    )
+    machine.environment = "export KUBECONFIG=/etc/skiff.kubeconfig\n"
+    create(json.dumps(busybox_pod("plain", "exec sleep 9999", container={"image": "local/box:1"})))
+    create(POD)
+    machine.until("skiff kubectl exec plain -- cat /proc/1/status | grep 'Seccomp:.2'")
+    machine.until("skiff kubectl get pod bare | grep PodSecurity")
+
+
+def the_control_plane_cannot_reach_the_host():
+    """Runs a shell in a copy of the control plane's unit, and as its user."""
+    status = machine.run(f"cat /proc/$(systemctl show -p MainPID --value {CONTROL_PLANE})/status")
+    for expected in "CapBnd:\t0000000000000000", "NoNewPrivs:\t1", "Seccomp:\t2":
+        check(expected in status and "Uid:\t0" not in status, status)
+    attempts = {**ATTEMPTS, "read its own key": f"cat /var/lib/{CONTROL_PLANE}/pki/ca.key"}
+    script = "".join(f'({command}) >/dev/null 2>&1 && echo "{what}"\n' for what, command in attempts.items())
+    machine.run(
+        f"""cat > /etc/attempts.sh <<'END'\n{script}true\nEND
+        echo open > /home/canary; mkdir -p -m 777 /srv/open; systemctl show -p MainPID --value skiff > /etc/agent.pid
+        sed -e '/^Exec/d; /^Restart=/d; /^Before=/d; /^Watchdog/d' \\
+            -e 's|^.Service.$|&\\nType=oneshot\\nUser={CONTROL_PLANE}\\nExecStart=sh /etc/attempts.sh\\nStandardOutput=truncate:/tmp/reached|' \\
+            /etc/systemd/system/{CONTROL_PLANE}.service > /run/systemd/system/attempts.service
+        systemctl daemon-reload; systemctl start attempts"""
+    )
+    reached = machine.run("cat /tmp/reached").splitlines()
+    check(reached == ["read its own key"], f"the control plane can {reached}")
+    as_root = machine.run("sh /etc/attempts.sh").splitlines()
+    check(as_root == list(attempts), f"root can only {as_root}")
+
+
+def a_hardened_installation_is_upgraded_and_rolled_back():
+    container = "skiff kubectl get pod plain -o jsonpath={..containerID}"
+    before = machine.run(container)
+    prepare_upgrade()
+    # Only the control plane fails, for as long as the binary differs from the installed one.
+    machine.run(
+        f"""mkdir /etc/systemd/system/{CONTROL_PLANE}.service.d
+        printf '[Service]\\nExecStartPre=test {INSTALLED} -ef {INSTALLED}.previous\\n' > /etc/systemd/system/{CONTROL_PLANE}.service.d/fail.conf
+        /tmp/new install -- --https-port 7443 2>&1 | tee /dev/stderr | grep 'rolled back to the previous version'
+        rm -r /etc/systemd/system/{CONTROL_PLANE}.service.d; cmp /tmp/old {INSTALLED}
+        test -z "$(grep -l :7443 /etc/skiff.kubeconfig /etc/skiff.yaml; grep 7443 /etc/{CONTROL_PLANE}.yaml)"
+        /tmp/new install
+        for unit in skiff {CONTROL_PLANE}; do cmp /tmp/new /proc/$(systemctl show -p MainPID --value $unit)/exe; done"""
+    )
+    machine.until("skiff kubectl exec plain -- true")
+    check(machine.run(container) == before, "the pod was restarted")
+
+
+def a_hardened_control_plane_is_restored():
+    machine.run(
+        f"""skiff snapshot save /tmp/snapshot; skiff kubectl create configmap later
+        systemctl stop {CONTROL_PLANE}
+        systemd-run --wait --pipe -p DynamicUser=yes -p User={CONTROL_PLANE} -p StateDirectory={CONTROL_PLANE} \\
+            -p StateDirectoryMode=0700 -p LoadCredential=snapshot:/tmp/snapshot -u skiff-restore \\
+            skiff snapshot restore /run/credentials/skiff-restore.service/snapshot --data-dir /var/lib/{CONTROL_PLANE}
+        systemctl start {CONTROL_PLANE}"""
+    )
+    machine.until("skiff kubectl exec plain -- true")
+    machine.run("skiff kubectl get configmap later 2>&1 | grep NotFound")
+
+
+def a_hardened_installation_starts_at_boot_and_is_removed():
+    machine.shut_down("reboot")
+    machine.boot()
+    machine.until("skiff kubectl exec plain -- true")
+    left = machine.run(
+        """skiff uninstall --yes >/dev/null
+        find /etc /usr/local/bin /var/lib /var/lib/private /var/lib/skiff/ /etc/systemd/system/multi-user.target.wants \\
+            /etc/systemd/system -mindepth 1 -maxdepth 1 -path '*skiff*' | sort; pgrep skiff || true"""
+    )
+    check(left == "/etc/skiff.yaml.d\n/var/lib/skiff\n", left)
+
+
+HARDENED_STEPS = [
+    a_hardened_installation_runs_pods,
+    the_control_plane_cannot_reach_the_host,
+    a_hardened_installation_is_upgraded_and_rolled_back,
+    a_hardened_control_plane_is_restored,
+    a_hardened_installation_starts_at_boot_and_is_removed,
+]
 STEPS = [
     the_package_is_installed_in_1970,
     certificates_and_cron_jobs_follow_clock_steps,
@@ -457,10 +571,9 @@ STEPS = [
 
 def main(names):
     global machine
-    known = [step.__name__ for step in STEPS]
+    known = [step.__name__ for step in STEPS] + ["hardened"]
     if not set(names) <= set(known):
         return "the steps are:\n  " + "\n  ".join(known)
     machine = Machine()
-    return harness.run_steps(
-        "systemd", STEPS[:1] + [step for step in STEPS[1:] if not names or step.__name__ in names], machine
-    )
+    steps = STEPS[:1] + [step for step in STEPS[1:] if not names or step.__name__ in names]
+    return harness.run_steps("systemd", steps + (HARDENED_STEPS if not names or "hardened" in names else []), machine)

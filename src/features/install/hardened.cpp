@@ -1,0 +1,132 @@
+#include "hardened.hpp"
+
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/cli/paths.hpp"
+#include "skiff/client/endpoints.hpp"
+#include "skiff/linux/file_tree.hpp"
+#include "skiff/linux/program.hpp"
+#include "skiff/process/flag_list.hpp"
+#include "upgrade.hpp"
+
+namespace skiff::install {
+namespace {
+
+// An agent has flags of these names too, but with another meaning.
+constexpr std::string_view kControlPlaneOnly[] = {"server", "token", "token-file",
+                                                  "encryption-keys-command"};
+constexpr std::string_view kAgentOnly[] = {"data-dir", "node-name", "autonomous", "seccomp-default",
+                                           "node-pod-security"};
+
+// The names that k3s has for these are valid for both roles.
+bool is_node_component(std::string_view name) {
+  return process::is_agent_component(name) || name == "coredns" || name == "traefik";
+}
+
+Result<void> divide_components(const std::string& list, HardenedSettings& out) {
+  std::vector<std::string> of_agent = split_nonempty<std::string>(list, ",");
+  if (std::ranges::count(of_agent, "kubelet") > 0) {
+    return bad_request("--hardened installs a node, and cannot be combined with --disable kubelet");
+  }
+  out.control_plane.set("disable", list.empty() ? "kubelet" : "kubelet," + list);
+  std::erase_if(of_agent, [](const std::string& name) { return !is_node_component(name); });
+  out.agent.set("disable", join(of_agent, ","));
+  return {};
+}
+
+}  // namespace
+
+Result<HardenedSettings> divide_settings(const api::Value& given, const HardenedSettings& saved,
+                                         const std::string& node_name) {
+  HardenedSettings out;
+  for (const auto& [key, value] : given.members()) {
+    const std::string name(key);
+    if (name == "disable") {
+      SKIFF_CHECK(divide_components(value.as_string(), out));
+      continue;
+    }
+    if (std::ranges::count(kAgentOnly, name) == 0) out.control_plane.set(name, value);
+    if (process::is_agent_flag(name) && std::ranges::count(kControlPlaneOnly, name) == 0) {
+      out.agent.set(name, value);
+    }
+  }
+  const auto add_default = [](api::Value& to, const api::Value& old, const char* name,
+                              api::Value value) {
+    if (!to.has(name) && !old.has(name)) to.set(name, std::move(value));
+  };
+  // A server's name is reserved, so the node cannot share it.
+  const std::string& node = given.has("node-name") ? given["node-name"].as_string() : node_name;
+  add_default(out.control_plane, saved.control_plane, "node-name", node + "-control-plane");
+  add_default(out.control_plane, saved.control_plane, "disable", "kubelet");
+  add_default(out.agent, saved.agent, "seccomp-default", true);
+  add_default(out.agent, saved.agent, "node-pod-security", "baseline");
+  return out;
+}
+
+Result<void> check_hardened_options(const process::ServerOptions& control_plane,
+                                    const process::ServerOptions& agent) {
+  if (std::ranges::count(control_plane.encrypt, "secrets") == 0) {
+    return bad_request("--hardened encrypts Secrets; add secrets to --encrypt");
+  }
+  if (std::ranges::count(control_plane.tls_san, agent.node_name) > 0) {
+    return bad_request("--tls-san reserves the name " + agent.node_name +
+                       " for the control plane; give the node another --node-name");
+  }
+  if (control_plane.https_port < 1024) {
+    return bad_request("--hardened needs an --https-port of 1024 or above");
+  }
+  return {};
+}
+
+std::string local_url(const process::ServerOptions& control_plane) {
+  const std::string host =
+      control_plane.binds_one_address() ? control_plane.bind_address : "127.0.0.1";
+  return "https://" + client::host_and_port(host, control_plane.https_port);
+}
+
+// It names the files, because the control plane renews them.
+Result<void> write_admin_kubeconfig(const process::ServerOptions& control_plane) {
+  constexpr std::string_view kFormat = R"(apiVersion: v1
+kind: Config
+clusters:
+- name: skiff
+  cluster:
+    server: "{0}"
+    certificate-authority: {1}/pki/ca.crt
+users:
+- name: skiff-admin
+  user:
+    client-certificate: {1}/pki/admin.crt
+    client-key: {1}/pki/admin.key
+contexts:
+- name: skiff
+  context:
+    cluster: skiff
+    user: skiff-admin
+current-context: skiff
+)";
+  return files::write_private(cli::kHardenedKubeconfig,
+                              fmt::format(kFormat, local_url(control_plane), kControlPlaneDataDir));
+}
+
+Result<std::string> create_agent_token() {
+  sys::Program command;
+  command.argv = {kInstalledProgram, "token", "create",       "--agent",
+                  "--ttl",           "1h",    "--kubeconfig", cli::kHardenedKubeconfig};
+  SKIFF_TRY(const sys::ProgramResult result, sys::run_program(command));
+  if (result.status != 0) return unavailable(result.errors);
+  return std::string(trim(result.output));
+}
+
+bool has_control_plane_data() { return ::access(kControlPlaneStorage, F_OK) == 0; }
+
+Result<void> remove_control_plane_data() {
+  ::unlink(kControlPlaneDataDir);
+  return sys::remove_tree(kControlPlaneStorage);
+}
+
+}  // namespace skiff::install
