@@ -6,8 +6,8 @@ import subprocess
 import sys
 
 COMMANDS = """up ls pause resume stop start down; save reset clone export; node connect;
-completion; open; tour; server; server remove; agent; install uninstall; upgrade; status; check; check network; check security;
-why; history undo; snapshot; fork; image; token; user; encryption; support; sim; envtest; kubectl; demo"""
+completion; open; tour; server; server remove; agent; install uninstall; upgrade; migrate; status; check; check network;
+check security; why; history undo; snapshot; fork; image; token; user; encryption; support; sim; envtest; kubectl; demo"""
 
 
 def help_of(skiff, command):

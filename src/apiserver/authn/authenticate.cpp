@@ -1,5 +1,6 @@
 #include "authn/authenticate.hpp"
 
+#include "authn/legacy_token.hpp"
 #include "authz/authorizer.hpp"
 #include "authz/node_authorizer.hpp"
 #include "skiff/apiserver/node_bindings.hpp"
@@ -16,6 +17,19 @@ constexpr std::string_view kAuthenticated = "system:authenticated";
 constexpr std::string_view kBootstrappers = "system:bootstrappers";
 
 Error unauthorized() { return {Code::unauthorized, "Unauthorized"}; }
+
+// Deleting the Secret or replacing its token revokes a legacy token. So does the label that
+// upstream's cleaner sets on unused ones.
+bool holds_legacy_token(registry::Registry& registry, const std::string& ns,
+                        const std::string& name, std::string_view token) {
+  const auto item = registry.get({api::find_resource("", "v1", "secrets"), ns, name, ""});
+  if (!item) return false;
+  const registry::ObjectPtr object = registry::object_of(*item);
+  const api::corev1::Secret secret(object->root());
+  const auto held = base64_decode(secret.data()["token"]);
+  return held && pki::constant_time_equal(*held, token) && !secret.deleting() &&
+         !secret.labels().contains("kubernetes.io/legacy-token-invalid-since");
+}
 
 bool is_bearer(std::string_view header) { return iequals(header.substr(0, 7), "bearer "); }
 
@@ -92,7 +106,8 @@ Result<UserPtr> Authenticator::from_certificate(const http::ClientCertificate& c
 }
 
 // A token is valid only while its ServiceAccount and bound object exist.
-Result<void> Authenticator::check_objects_exist(const ServiceAccountTokens::Verified& v) const {
+Result<void> Authenticator::check_objects_exist(const ServiceAccountTokens::Verified& v,
+                                                std::string_view token) const {
   const auto uid_of = [&](std::string_view plural, const std::string& ns,
                           const std::string& name) -> std::string {
     const auto item = registry_.get({api::find_resource("", "v1", plural), ns, name, ""});
@@ -104,6 +119,9 @@ Result<void> Authenticator::check_objects_exist(const ServiceAccountTokens::Veri
     return unauthorized();
   }
   if (v.bound_kind == "Secret" && uid_of("secrets", v.ns, v.bound_name) != v.bound_uid) {
+    return unauthorized();
+  }
+  if (v.bound_kind == kLegacySecret && !holds_legacy_token(registry_, v.ns, v.bound_name, token)) {
     return unauthorized();
   }
   if (v.bound_kind == "Node" && uid_of("nodes", "", v.bound_name) != v.bound_uid) {
@@ -158,12 +176,12 @@ Result<UserPtr> Authenticator::from_token(std::string_view token) {
   std::string key(token);
   const auto known = token_cache_.find(key);
   if (known != token_cache_.end() && known->second.expires > env_.clock->now()) {
-    SKIFF_CHECK(check_objects_exist(known->second.verified));
+    SKIFF_CHECK(check_objects_exist(known->second.verified, token));
     return known->second.user;
   }
   auto verified = tokens_->verify(token, {});
   if (!verified) return unauthorized();
-  SKIFF_CHECK(check_objects_exist(*verified));
+  SKIFF_CHECK(check_objects_exist(*verified, token));
   auto user = std::make_shared<const User>(verified->user);
   if (token_cache_.size() >= kMaxCached) token_cache_.clear();
   token_cache_.insert_or_assign(
@@ -176,7 +194,7 @@ Result<UserPtr> Authenticator::check_token(std::string_view token,
   if (audiences.empty()) return from_token(token);
   if (!tokens_) return unauthorized();
   SKIFF_TRY(ServiceAccountTokens::Verified verified, tokens_->verify(token, audiences));
-  SKIFF_CHECK(check_objects_exist(verified));
+  SKIFF_CHECK(check_objects_exist(verified, token));
   audiences = verified.audiences;
   return UserPtr(std::make_shared<const User>(std::move(verified.user)));
 }

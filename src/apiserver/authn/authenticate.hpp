@@ -47,7 +47,8 @@ class Authenticator {
   Result<UserPtr> from_certificate(const http::ClientCertificate& certificate);
   Result<UserPtr> from_token(std::string_view token);
   Result<UserPtr> from_bootstrap_token(std::string_view token) const;
-  Result<void> check_objects_exist(const ServiceAccountTokens::Verified& v) const;
+  Result<void> check_objects_exist(const ServiceAccountTokens::Verified& v,
+                                   std::string_view token) const;
 
   Env env_;
   registry::Registry& registry_;

@@ -1,8 +1,7 @@
 // Service account tokens: JSON Web Tokens with the claims kube-apiserver writes (KEP-1205).
 #include <set>
 
-#include <set>
-
+#include "authn/legacy_token.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/signature.hpp"
@@ -50,6 +49,41 @@ void add_extra(User& user, std::string_view key, const std::string& value) {
   if (value.empty()) return;
   user.extra.emplace_back("authentication.kubernetes.io/" + std::string(key),
                           std::vector<std::string>{value});
+}
+
+// Fails unless the subject names the ServiceAccount of `out`.
+Result<void> set_user(const Value& claims, ServiceAccountTokens::Verified& out) {
+  if (out.ns.empty() || out.name.empty() ||
+      claims["sub"].as_string() != std::string(kSubject) + out.ns + ":" + out.name) {
+    return token_error("the token does not identify a service account");
+  }
+  out.user.name = claims["sub"].as_string();
+  out.user.uid = out.uid;
+  out.user.groups = {"system:serviceaccounts", "system:serviceaccounts:" + out.ns,
+                     "system:authenticated"};
+  return {};
+}
+
+// A legacy token has no expiration, and its audiences are the API server's.
+Result<ServiceAccountTokens::Verified> from_legacy_claims(const Value& claims,
+                                                          const std::vector<std::string>& own,
+                                                          const std::vector<std::string>& wanted) {
+  const auto claim = [&](const char* name) {
+    return claims[std::string("kubernetes.io/serviceaccount/") + name].as_string();
+  };
+  ServiceAccountTokens::Verified out;
+  for (const std::string& audience : own) {
+    if (wanted.empty() || std::ranges::count(wanted, audience)) out.audiences.push_back(audience);
+  }
+  if (out.audiences.empty()) return token_error("token audiences do not match this server");
+  out.ns = claim("namespace");
+  out.name = claim("service-account.name");
+  out.uid = claim("service-account.uid");
+  out.bound_kind = kLegacySecret;
+  out.bound_name = claim("secret.name");
+  if (out.uid.empty() || out.bound_name.empty()) return token_error("the token lacks a claim");
+  SKIFF_CHECK(set_user(claims, out));
+  return out;
 }
 
 }  // namespace
@@ -112,13 +146,18 @@ Result<registry::IssuedToken> ServiceAccountTokens::issue(
 
 bool ServiceAccountTokens::applies_to(std::string_view token) const {
   const auto claims = payload(token);
-  return claims && (*claims)["iss"].as_string() == state_->options.issuer;
+  if (!claims) return false;
+  const std::string& issuer = (*claims)["iss"].as_string();
+  return issuer == state_->options.issuer || issuer == kLegacyIssuer;
 }
 
 Result<ServiceAccountTokens::Verified> ServiceAccountTokens::verify(
     std::string_view token, const std::vector<std::string>& audiences) const {
   SKIFF_TRY(const pki::VerifiedToken verified, pki::verify_token(token, state_->keys));
   SKIFF_TRY(const Value claims, api::parse_json(verified.claims_json));
+  if (claims["iss"].as_string() == kLegacyIssuer) {
+    return from_legacy_claims(claims, state_->options.audiences, audiences);
+  }
   if (claims["iss"].as_string() != state_->options.issuer) {
     return token_error("the token has an unknown issuer");
   }
@@ -139,10 +178,7 @@ Result<ServiceAccountTokens::Verified> ServiceAccountTokens::verify(
   out.ns = bound["namespace"].as_string();
   out.name = bound["serviceaccount"]["name"].as_string();
   out.uid = bound["serviceaccount"]["uid"].as_string();
-  if (out.ns.empty() || out.name.empty() ||
-      claims["sub"].as_string() != std::string(kSubject) + out.ns + ":" + out.name) {
-    return token_error("the token does not identify a service account");
-  }
+  SKIFF_CHECK(set_user(claims, out));
   for (const auto& [kind, member] :
        {std::pair("Pod", "pod"), std::pair("Secret", "secret"), std::pair("Node", "node")}) {
     if (!out.bound_kind.empty() || !bound.has(member)) continue;
@@ -150,10 +186,6 @@ Result<ServiceAccountTokens::Verified> ServiceAccountTokens::verify(
     out.bound_name = bound[member]["name"].as_string();
     out.bound_uid = bound[member]["uid"].as_string();
   }
-  out.user.name = claims["sub"].as_string();
-  out.user.uid = out.uid;
-  out.user.groups = {"system:serviceaccounts", "system:serviceaccounts:" + out.ns,
-                     "system:authenticated"};
   add_extra(out.user, "credential-id",
             claims["jti"].is_string() ? "JTI=" + claims["jti"].as_string() : "");
   add_extra(out.user, "node-name", bound["node"]["name"].as_string());

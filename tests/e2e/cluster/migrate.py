@@ -196,7 +196,7 @@ def workloads_run_with_their_data_and_addresses():
     import_images(cluster)
     query = ["exec", "db-0", "--", "psql", "-h", "/tmp", "-U", "postgres", "-Atc", "select n from kept"]
     wait_for("the row", lambda: cluster.kubectl(*query, ok=False).stdout == "42\n", 120, 0.5)
-    cluster.kubectl("rollout", "status", "deployment/web", "--timeout=90s")
+    wait_for("the Deployment", lambda: cluster.json("get", "deployment", "web")["status"]["readyReplicas"], 90)
     before = [
         p["metadata"]["uid"] for p in recorded["objects"]["/api/v1/pods"] if p["metadata"]["namespace"] == "default"
     ]
@@ -206,8 +206,8 @@ def workloads_run_with_their_data_and_addresses():
         "clusterIP"
     ]
     for host in (address, "web"):
-        fetch = ["exec", "db-0", "--", "wget", "-qO-", "-T5", f"http://{host}"]
-        wait_for(f"the Service at {host}", lambda: "hello" in cluster.kubectl(*fetch, ok=False).stdout)
+        fetch = ["exec", "db-0", "--", "wget", "-qO-", f"http://{host}"]
+        wait_for(f"the Service at {host}", lambda: "hello" in cluster.kubectl(*fetch, ok=False, seconds=30).stdout)
 
     def ingress():
         try:
@@ -231,6 +231,24 @@ def old_credentials_stay_valid():
     for token in recorded["tokens"]:
         cluster.kubectl(*base, f"--token={token}", "get", "pods")
         check("Forbidden" in cluster.kubectl(*base, f"--token={token}", "get", "secrets", ok=False).stderr, "rights")
+
+
+def a_legacy_token_is_revoked_through_its_secret():
+    def accepted(*audiences):
+        spec = {"token": recorded["tokens"][0], "audiences": audiences}
+        review = json.dumps({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec})
+        answer = cluster.kubectl("create", "-o", "json", "-f", "-", stdin=review).stdout
+        return json.loads(answer)["status"].get("authenticated", False)
+
+    check(accepted() and not accepted("vault"), "only the API server is its audience")
+    cluster.kubectl("label", "secret", "robot-token", "kubernetes.io/legacy-token-invalid-since=2026-01-01")
+    check(not accepted(), "an invalidated token is accepted")
+    cluster.kubectl("label", "secret", "robot-token", "kubernetes.io/legacy-token-invalid-since-")
+    check(accepted(), "the token is refused without the label")
+    cluster.kubectl("patch", "secret", "robot-token", "-p", '{"stringData":{"token":"another"}}')
+    check(not accepted(), "a replaced token is accepted")
+    cluster.kubectl("delete", "secret", "robot-token")
+    check(not accepted(), "the token of a deleted Secret is accepted")
 
 
 def releases_and_custom_resources_can_be_changed():
@@ -316,6 +334,7 @@ try:
         every_object_from_an_etcd_snapshot_is_the_same,
         workloads_run_with_their_data_and_addresses,
         old_credentials_stay_valid,
+        a_legacy_token_is_revoked_through_its_secret,
         releases_and_custom_resources_can_be_changed,
         an_agent_keeps_its_name_and_volumes,
         unsafe_requests_are_refused,
