@@ -278,7 +278,7 @@ def unsafe_requests_are_refused():
     refused("exists", data=cluster.data)
     refused("outside", data=k3s / "skiff")
     refused("no node named other", "--node-name", "other")
-    refused("not the data directory", source=work)
+    refused("not the data directory", source=k3s / "storage")
     with open(k3s / "server/db/state.db", "rb"):
         refused("k3s-killall.sh")
     wrong = work / "wrong.json"
