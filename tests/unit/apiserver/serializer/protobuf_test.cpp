@@ -115,6 +115,14 @@ TEST_CASE("every kind round-trips through protobuf") {
       doc.set("apiVersion",
               api::GroupVersion{std::string(r.group), std::string(r.version)}.to_string());
       if (!api::decode(*r.type, doc, nullptr)) continue;
+      // As upstream, protobuf has kind and apiVersion only in the envelope.
+      if (doc["spec"].has("volumeClaimTemplates")) {
+        for (api::Value& claim :
+             doc.member("spec").member("volumeClaimTemplates").mutable_items()) {
+          claim.erase("kind");
+          claim.erase("apiVersion");
+        }
+      }
       auto back = protobuf::parse_body(protobuf::write_body(*r.type, doc));
       INFO(r.kind << " " << api::to_json(doc));
       REQUIRE(back.has_value());
