@@ -72,6 +72,10 @@ SEEDS = {
     "gateways": "spec: {gatewayClassName: skiff, listeners: [{name: a, port: 8080, protocol: HTTP}]}",
     "grpcroutes": "spec: {parentRefs: [{name: resident}]}",
     "httproutes": "spec: {parentRefs: [{name: resident}]}",
+    "tlsroutes": "spec: {parentRefs: [{name: resident}], hostnames: [a.test], rules: [{backendRefs: [{name: a, port: 1}]}]}",
+    "listenersets": "spec: {parentRef: {name: resident}, listeners: [{name: a, port: 8081, protocol: HTTP}]}",
+    "backendtlspolicies": "spec: {targetRefs: [{group: '', kind: Service, name: a}], "
+    "validation: {hostname: a.test, caCertificateRefs: [{group: '', kind: ConfigMap, name: a}]}}",
     "referencegrants": "spec: {from: [{group: '', kind: A, namespace: a}], to: [{group: '', kind: Secret}]}",
 }
 # Valid list items and nested objects where the required fields alone are not valid, by type name. # is the item's index.
