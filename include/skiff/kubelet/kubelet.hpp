@@ -62,8 +62,8 @@ struct Options {
   std::string storage_dir;  // DATA_DIR/storage: volumes of the class local-path
   // How long the data of a deleted local-path volume is kept for `skiff undo`; zero: not at all.
   Duration deleted_volume_retention{};
-  std::string memory_dir;       // on a tmpfs: volumes that may hold secrets; "": in root_dir
-  std::string static_pods;      // static pod manifest directory; "": none
+  std::string memory_dir;   // on a tmpfs: volumes that may hold secrets; "": in root_dir
+  std::string static_pods;  // static pod manifest directory; "": none
   // Manifests of static pods that have no file.
   std::vector<std::string> builtin_pods;
   std::string log_dir;          // containers' logs: NAMESPACE_NAME_UID/CONTAINER/ATTEMPT.log
