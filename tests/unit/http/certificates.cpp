@@ -45,8 +45,8 @@ X509* blank(const LeafSpec& spec, EVP_PKEY* key) {
   X509* x = X509_new();
   X509_set_version(x, X509_VERSION_3);
   ASN1_INTEGER_set(X509_get_serialNumber(x), ++serial);
-  X509_gmtime_adj(X509_getm_notBefore(x), spec.valid_from);
-  X509_gmtime_adj(X509_getm_notAfter(x), spec.valid_from + spec.valid_for);
+  ASN1_TIME_set(X509_getm_notBefore(x), spec.issued_at + spec.valid_from);
+  ASN1_TIME_set(X509_getm_notAfter(x), spec.issued_at + spec.valid_from + spec.valid_for);
   const auto add = [&](const char* field, const std::string& value) {
     X509_NAME_add_entry_by_txt(X509_get_subject_name(x), field, MBSTRING_UTF8,
                                reinterpret_cast<const unsigned char*>(value.c_str()), -1, -1, 0);

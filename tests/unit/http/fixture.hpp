@@ -3,6 +3,7 @@
 
 #include <catch2/catch_test_macros.hpp>
 #include <catch2/generators/catch_generators.hpp>
+#include <ctime>
 #include <memory>
 #include <string>
 
@@ -123,7 +124,8 @@ struct LeafSpec {
   std::string common_name;
   std::string organization;
   std::string alternative_names = "DNS:localhost,IP:127.0.0.1";  // OpenSSL's notation
-  long valid_from = -3600;                                       // seconds from now
+  std::time_t issued_at = std::time(nullptr);
+  long valid_from = -3600;  // seconds after issued_at
   long valid_for = 24 * 3600;
 };
 IssuedCertificate make_authority(const std::string& name);

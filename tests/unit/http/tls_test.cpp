@@ -307,7 +307,7 @@ TEST_CASE("a TLS client reports a server that does not use TLS") {
 }
 
 TEST_CASE("TLS works with a clock at the epoch") {
-  // The server's machine boots in 1970; its certificates are from now.
+  // Both machines boot in 1970; their certificates are from now.
   struct EpochClock final : Clock {
     RealClock real;
     TimePoint now() const noexcept override { return real.now(); }
@@ -319,12 +319,16 @@ TEST_CASE("TLS works with a clock at the epoch") {
   loop.env.clock = &epoch;
   TestHandler handler(loop.env);
   const Authorities ca;
+  // Each side verifies as of the start of its own certificate, so both must start together.
+  const LeafSpec server_spec = named("server");
+  LeafSpec client_spec = named("node", "system:nodes");
+  client_spec.issued_at = server_spec.issued_at;
   ServerOptions options = plain_options();
-  options.tls = server_tls(ca, named("server"));
+  options.tls = server_tls(ca, server_spec);
   TestServer server(loop.env, handler, options);
   ClientOptions client_options;
   client_options.tls.ca_pem = ca.trusted.certificate_pem;
-  client_options.tls.identity = identity(make_leaf(ca.trusted, named("node", "system:nodes")));
+  client_options.tls.identity = identity(make_leaf(ca.trusted, client_spec));
   Client client(loop.env, client_options);
   auto body = [&]() -> Task<void> {
     auto response = co_await client.request(get(url_of(server, "/whoami", true)));
