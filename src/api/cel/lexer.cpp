@@ -145,7 +145,7 @@ class Lexer {
     } else if (n > static_cast<std::uint64_t>(INT64_MAX) + 1) {
       return syntax_error("invalid int literal");
     } else {
-      t.literal = Data(static_cast<std::int64_t>(n));  // -9223372036854775808 is negated later
+      t.literal = Data(static_cast<std::int64_t>(n));  // the parser checks 9223372036854775808
     }
     return {};
   }

@@ -11,6 +11,11 @@ namespace {
 
 using Arguments = std::span<const Data>;
 
+__extension__ using Int128 = __int128;
+
+constexpr std::chrono::seconds kFirstSecond(-62'135'596'800);
+constexpr std::chrono::seconds kLastSecond(253'402'300'799);
+
 Error overflow() { return evaluation_error("integer overflow"); }
 
 Result<Data> equals(EvalContext&, Arguments a) { return Data(equal(a[0], a[1])); }
@@ -61,6 +66,24 @@ Result<Data> arithmetic(Arguments a, Checked checked, Plain plain) {
   return no_overload();
 }
 
+// CEL's timestamps are limited to the years 1 to 9999.
+Result<Data> checked_timestamp(WallTime time) {
+  if (time < WallTime(kFirstSecond) || time >= WallTime(kLastSecond + std::chrono::seconds(1)))
+    return evaluation_error("timestamp overflow");
+  return Data(Timestamp{time});
+}
+
+WallTime::duration wall_duration(DurationValue d) {
+  return std::chrono::duration_cast<WallTime::duration>(d.value);
+}
+
+Result<Data> checked_duration(Int128 nanoseconds) {
+  if (nanoseconds < INT64_MIN || nanoseconds > INT64_MAX) return overflow();
+  return Data(DurationValue{std::chrono::nanoseconds(static_cast<std::int64_t>(nanoseconds))});
+}
+
+Int128 nanoseconds_of(DurationValue d) { return d.value.count(); }
+
 Result<Data> add(EvalContext& context, Arguments a) {
   if (const auto* x = a[0].get<std::string>(), *y = a[1].get<std::string>(); x && y) {
     if (!context.charge_cost((x->size() + y->size()) / 10)) return cost_limit_error();
@@ -76,11 +99,9 @@ Result<Data> add(EvalContext& context, Arguments a) {
   }
   const auto *s = a[0].get<DurationValue>(), *t = a[1].get<DurationValue>();
   const auto *m = a[0].get<Timestamp>(), *n = a[1].get<Timestamp>();
-  if (s && t) return Data(DurationValue{s->value + t->value});
-  if (m && t)
-    return Data(Timestamp{m->value + std::chrono::duration_cast<WallTime::duration>(t->value)});
-  if (s && n)
-    return Data(Timestamp{n->value + std::chrono::duration_cast<WallTime::duration>(s->value)});
+  if (s && t) return checked_duration(nanoseconds_of(*s) + nanoseconds_of(*t));
+  if (m && t) return checked_timestamp(m->value + wall_duration(*t));
+  if (s && n) return checked_timestamp(n->value + wall_duration(*s));
   return arithmetic(
       a, [](auto x, auto y, auto* out) { return __builtin_add_overflow(x, y, out); },
       [](double x, double y) { return x + y; });
@@ -89,10 +110,9 @@ Result<Data> add(EvalContext& context, Arguments a) {
 Result<Data> subtract(EvalContext&, Arguments a) {
   const auto *s = a[0].get<DurationValue>(), *t = a[1].get<DurationValue>();
   const auto *m = a[0].get<Timestamp>(), *n = a[1].get<Timestamp>();
-  if (s && t) return Data(DurationValue{s->value - t->value});
-  if (m && n) return Data(DurationValue{m->value - n->value});
-  if (m && t)
-    return Data(Timestamp{m->value - std::chrono::duration_cast<WallTime::duration>(t->value)});
+  if (s && t) return checked_duration(nanoseconds_of(*s) - nanoseconds_of(*t));
+  if (m && n) return checked_duration(Int128((m->value - n->value).count()) * 1000);
+  if (m && t) return checked_timestamp(m->value - wall_duration(*t));
   return arithmetic(
       a, [](auto x, auto y, auto* out) { return __builtin_sub_overflow(x, y, out); },
       [](double x, double y) { return x - y; });
@@ -100,11 +120,11 @@ Result<Data> subtract(EvalContext&, Arguments a) {
 
 Result<Data> negate(EvalContext&, Arguments a) {
   if (const auto* i = a[0].get<std::int64_t>()) {
-    // The literal 9223372036854775808 is there only to be negated.
-    return Data(*i == std::numeric_limits<std::int64_t>::min() ? *i : -*i);
+    if (*i == std::numeric_limits<std::int64_t>::min()) return overflow();
+    return Data(-*i);
   }
   if (const auto* d = a[0].get<double>()) return Data(-*d);
-  if (const auto* s = a[0].get<DurationValue>()) return Data(DurationValue{-s->value});
+  if (const auto* s = a[0].get<DurationValue>()) return checked_duration(-nanoseconds_of(*s));
   return no_overload();
 }
 
@@ -154,7 +174,7 @@ Result<Data> to_int(EvalContext&, Arguments a) {
     return Data(static_cast<std::int64_t>(u->value));
   }
   if (const auto* d = a[0].get<double>()) {
-    if (!(*d > -9.3e18 && *d < 9.2e18)) return overflow();
+    if (!(*d > -0x1p63 && *d < 0x1p63)) return overflow();
     return Data(static_cast<std::int64_t>(*d));
   }
   if (const auto* s = a[0].get<std::string>()) {
@@ -175,7 +195,7 @@ Result<Data> to_uint(EvalContext&, Arguments a) {
     return Data(Unsigned{static_cast<std::uint64_t>(*i)});
   }
   if (const auto* d = a[0].get<double>()) {
-    if (!(*d >= 0 && *d < 1.8e19)) return evaluation_error("unsigned integer overflow");
+    if (!(*d >= 0 && *d < 0x1p64)) return evaluation_error("unsigned integer overflow");
     return Data(Unsigned{static_cast<std::uint64_t>(*d)});
   }
   const auto* s = a[0].get<std::string>();
@@ -235,7 +255,10 @@ Result<Data> to_duration(EvalContext&, Arguments a) {
 Result<Data> to_timestamp(EvalContext&, Arguments a) {
   if (a[0].is<Timestamp>()) return a[0];
   if (const auto* i = a[0].get<std::int64_t>()) {
-    return Data(Timestamp{WallTime(std::chrono::seconds(*i))});
+    const std::chrono::seconds seconds(*i);
+    if (seconds < kFirstSecond || seconds > kLastSecond)
+      return evaluation_error("timestamp overflow");
+    return Data(Timestamp{WallTime(seconds)});
   }
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();

@@ -180,6 +180,7 @@ class Parser {
       return operation("!", at, {std::move(inner)});
     }
     if (accept("-")) {
+      if (is_minimum_int(current())) return literal();
       SKIFF_TRY(NodePtr inner, unary());
       return operation("-", at, {std::move(inner)});
     }
@@ -420,14 +421,23 @@ class Parser {
     return NodePtr(std::move(node));
   }
 
+  // The lexer reads 9223372036854775808 as this value. It is valid only after a minus sign.
+  static bool is_minimum_int(const Token& t) {
+    const auto* number = t.literal.get<std::int64_t>();
+    return t.type == Token::Type::literal && number != nullptr && *number == INT64_MIN;
+  }
+
+  NodePtr literal() {
+    auto node = make(Type::literal, current().at);
+    node->literal = current().literal;
+    ++at_;
+    return node;
+  }
+
   Result<NodePtr> primary() {
     const Token& t = current();
-    if (t.type == Token::Type::literal) {
-      auto node = make(Type::literal, t.at);
-      node->literal = t.literal;
-      ++at_;
-      return NodePtr(std::move(node));
-    }
+    if (is_minimum_int(t)) return error(t.at, "Syntax error: invalid int literal");
+    if (t.type == Token::Type::literal) return literal();
     if (t.type == Token::Type::name) return name();
     const std::size_t at = t.at;
     if (accept(".")) {  // .name: resolved in the root scope

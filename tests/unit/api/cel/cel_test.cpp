@@ -151,6 +151,26 @@ TEST_CASE("CEL expressions evaluate to the expected values") {
   }
 }
 
+TEST_CASE("CEL reports overflows") {
+  const Case cases[] = {
+      {"-9223372036854775808 == -9223372036854775807 - 1", "true"},
+      {"-(-9223372036854775807 - 1)", "error: integer overflow"},
+      {"int(-9.25e18)", "error: integer overflow"},
+      {"int(9.21e18) > 0", "true"},
+      {"duration('2000000h') + duration('2000000h')", "error: integer overflow"},
+      {"duration('-2000000h') - duration('2000000h')", "error: integer overflow"},
+      {"timestamp(253402300799) - timestamp(0)", "error: integer overflow"},
+      {"timestamp(253402300799) + duration('1s')", "error: timestamp overflow"},
+      {"timestamp(-62135596800) - duration('1s')", "error: timestamp overflow"},
+      {"timestamp(9223372036854775807)", "error: timestamp overflow"},
+  };
+  for (const Case& c : cases) {
+    INFO(c.text);
+    CHECK(run(c.text) == c.result);
+  }
+  CHECK(run("9223372036854775808 < 0").starts_with("ERROR: <input>:1:"));
+}
+
 TEST_CASE("CEL errors include their position") {
   CHECK(run("object.x == other") ==
         "ERROR: <input>:1:13: undeclared reference to 'other' (in container '')\n"
