@@ -34,7 +34,9 @@ Result<Filter> filter_for(const Ref& ref, const ListOptions& options) {
 }
 
 Error missing(const Ref& ref) {
-  return {Code::not_found, ref.resource + " \"" + ref.name + "\" not found"};
+  auto details = std::make_shared<ErrorDetails>();
+  details->name = ref.name;
+  return {Code::not_found, ref.resource + " \"" + ref.name + "\" not found", std::move(details)};
 }
 
 bool has_finalizers(const Value& object) {

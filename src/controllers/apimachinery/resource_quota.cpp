@@ -110,12 +110,14 @@ void ResourceQuotaController::changed(const GroupResource& kind, const ObjectPtr
   }
 }
 
-// A CRD was added or removed, so recount the quotas that refer to it.
+// A CRD was added, removed or is served in another version, so recount the quotas that refer to it.
 void ResourceQuotaController::crd_changed(Crd definition, bool deleted) {
   const auto custom = custom_resource(definition);
   if (!custom) return;
   const GroupResource kind{custom->ref.group, custom->ref.resource};
-  if (!deleted && sources_.contains(kind)) return;
+  const auto source = sources_.find(kind);
+  if (!deleted && source != sources_.end() && source->second->ref().version == custom->ref.version)
+    return;
   close_source(kind);
 }
 

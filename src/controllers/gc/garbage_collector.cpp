@@ -76,6 +76,7 @@ class GarbageCollector final : public LoopController {
         services_(resource<api::apiregistrationv1::APIService>()),
         read_api_(std::move(read_api)),
         resources_(built_in_resources()),
+        built_in_count_(resources_.size()),
         synced_(context.env.executor),
         scan_counter_(context.env, "garbagecollector") {
     for (std::size_t i = 0; i < resources_.size(); ++i) {
@@ -87,8 +88,9 @@ class GarbageCollector final : public LoopController {
   void watch(WorkQueue& queue) override {
     queue_ = &queue;
     definitions_.add_handler([this](const auto& previous, const auto& current) {
-      const auto custom = custom_resource(*(current ? current : previous));
-      if (custom) set_served(*custom, static_cast<bool>(current));
+      if (const auto custom = custom_resource(*current)) return follow(*custom, Origin::local);
+      if (const auto custom = custom_resource(*previous))
+        stop_following(*custom, current ? State::unserved : State::deleted);
     });
     services_.add_handler(
         [this, &queue](const ApiServicePtr& previous, const ApiServicePtr& current) {
@@ -102,10 +104,9 @@ class GarbageCollector final : public LoopController {
     group_ = &group;
     client::LoopOptions options;
     options.workers = kWorkers;
-    // If the CRDs are cached already, this adds their sinks, which set_served() starts.
-    const std::size_t built_in = sinks_.size();
+    // If the CRDs are cached already, this adds their sinks, which follow() starts.
     client::run_reconciler(context_.env, group, *this, *context_.informers, options);
-    for (std::size_t i = 0; i < built_in; ++i) {
+    for (std::size_t i = 0; i < built_in_count_; ++i) {
       const Ref& ref = resources_[i].ref;
       group.spawn("garbage collector " + ref.resource,
                   client::reflect(context_.env, context_.client, ref, {}, sinks_[i].get()));
@@ -115,6 +116,13 @@ class GarbageCollector final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
+  enum class Origin : std::uint8_t { local, aggregated };
+  enum class State : std::uint8_t {
+    served,
+    unserved,  // its objects may exist, but cannot be read
+    deleted,   // its CRD and all its objects are gone
+  };
+
   // Feeds one resource into the graph.
   struct Sink final : client::WatchSink {
     Sink(GarbageCollector* o, std::uint16_t r) : owner(o), resource(r) {}
@@ -127,10 +135,9 @@ class GarbageCollector final : public LoopController {
     GarbageCollector* owner;
     std::uint16_t resource;
     bool synced = false;
-    bool remote = false;            // served by an aggregated API server
-    bool overdue = false;           // its first list timed out, so nothing waits for it
-    bool gone = false;              // its CRD was deleted
-    unsigned removals = 0;          // how often that happened
+    bool overdue = false;  // its first list timed out, so nothing waits for it
+    State state = State::served;
+    unsigned generation = 0;        // a change ends the reflector
     std::set<std::string> present;  // UIDs of a list that is not the first
   };
 
@@ -143,12 +150,14 @@ class GarbageCollector final : public LoopController {
     }
   }
   std::optional<std::uint16_t> resource_of(metav1::OwnerReference reference) const;
-  // Handles a custom resource being added or removed.
-  void set_served(const CustomResource& custom, bool served, bool remote = false);
+  std::size_t index_of(const Ref& ref) const;  // resources_.size() if it is unknown
+  // Handles a custom resource that is new, or is now served in another version.
+  void follow(const CustomResource& custom, Origin origin);
+  void stop_following(const CustomResource& custom, State state);
   // Updates the resources that the aggregated API server of this APIService provides.
   Task<Result<Outcome>> sync_api_service(std::string service);
   Task<void> enforce_timeout(Sink* sink);
-  Task<void> reflect_while_served(Sink* sink);
+  Task<void> reflect_generation(Sink* sink, unsigned generation);
   client::Resource<metav1::PartialObjectMetadata> objects_of(std::uint16_t resource) const {
     return client::Resource<metav1::PartialObjectMetadata>(*context_.client,
                                                            resources_[resource].ref);
@@ -171,7 +180,8 @@ class GarbageCollector final : public LoopController {
   ReadApi read_api_;
   std::map<std::string, std::vector<CustomResource>> aggregated_;  // resources by APIService
   TaskGroup* group_ = nullptr;
-  std::vector<Resource> resources_;
+  std::vector<Resource> resources_;  // the built-in ones first
+  const std::size_t built_in_count_;
   std::vector<std::unique_ptr<Sink>> sinks_;
   Signal synced_;
   ScanCounter scan_counter_;
@@ -216,43 +226,54 @@ void GarbageCollector::Sink::changes(std::span<const client::WatchEvent> events)
   }
 }
 
-void GarbageCollector::set_served(const CustomResource& custom, bool served, bool remote) {
-  const auto known = std::find_if(resources_.begin(), resources_.end(), [&](const Resource& r) {
-    return r.ref.group == custom.ref.group && r.ref.resource == custom.ref.resource;
+std::size_t GarbageCollector::index_of(const Ref& ref) const {
+  const auto known = std::ranges::find_if(resources_, [&](const Resource& r) {
+    return r.ref.group == ref.group && r.ref.resource == ref.resource;
   });
-  const auto index = static_cast<std::size_t>(known - resources_.begin());
-  if (!served) {
-    if (known == resources_.end()) return;
-    sinks_[index]->gone = true;
-    ++sinks_[index]->removals;
-    enqueue(graph_.replace(static_cast<std::uint16_t>(index), {}));
-    return synced_.notify_all();
-  }
-  if (known == resources_.end()) {
-    if (resources_.size() > UINT16_MAX) return;  // more kinds than the graph can number
-    resources_.push_back({custom.ref, custom.kind, custom.namespaced});
+  return static_cast<std::size_t>(known - resources_.begin());
+}
+
+void GarbageCollector::follow(const CustomResource& custom, Origin origin) {
+  const std::size_t index = index_of(custom.ref);
+  if (index == resources_.size()) {
+    if (index > UINT16_MAX) return;  // more kinds than the graph can number
+    resources_.push_back({});
     sinks_.push_back(std::make_unique<Sink>(this, static_cast<std::uint16_t>(index)));
-  } else if (!sinks_[index]->gone) {
-    return;
+  } else if (sinks_[index]->state != State::served) {
+    sinks_[index]->synced = sinks_[index]->overdue = false;
+  } else if (origin == Origin::aggregated || index < built_in_count_ ||
+             resources_[index].ref.version == custom.ref.version) {
+    return;  // each version of an aggregated resource has an APIService, and one is enough
   }
   Sink* sink = sinks_[index].get();
   resources_[index] = {custom.ref, custom.kind, custom.namespaced};
-  sink->gone = sink->synced = sink->overdue = false;
-  sink->remote = remote;
-  if (remote) group_->spawn("sync timeout of " + custom.ref.resource, enforce_timeout(sink));
-  group_->spawn("garbage collector " + custom.ref.resource, reflect_while_served(sink));
+  sink->state = State::served;
+  ++sink->generation;
+  synced_.notify_all();
+  if (origin == Origin::aggregated)
+    group_->spawn("sync timeout of " + custom.ref.resource, enforce_timeout(sink));
+  group_->spawn("garbage collector " + custom.ref.resource,
+                reflect_generation(sink, sink->generation));
 }
 
-Task<void> GarbageCollector::reflect_while_served(Sink* sink) {
-  const auto until_gone = [](GarbageCollector* self, Sink* s) -> Task<void> {
-    const unsigned before = s->removals;
-    while (s->removals == before) co_await self->synced_.wait();
+void GarbageCollector::stop_following(const CustomResource& custom, State state) {
+  const std::size_t index = index_of(custom.ref);
+  if (index == resources_.size()) return;
+  sinks_[index]->state = state;
+  ++sinks_[index]->generation;
+  enqueue(graph_.replace(static_cast<std::uint16_t>(index), {}));
+  synced_.notify_all();
+}
+
+Task<void> GarbageCollector::reflect_generation(Sink* sink, unsigned generation) {
+  const auto until_replaced = [](GarbageCollector* self, Sink* s, unsigned own) -> Task<void> {
+    while (s->generation == own) co_await self->synced_.wait();
   };
   Ref ref = resources_[sink->resource].ref;
   client::ListOptions everything;
   Task<void> following =
       client::reflect(context_.env, context_.client, std::move(ref), std::move(everything), sink);
-  co_await race(std::move(following), until_gone(this, sink));
+  co_await race(std::move(following), until_replaced(this, sink, generation));
 }
 
 Task<void> GarbageCollector::enforce_timeout(Sink* sink) {
@@ -279,9 +300,9 @@ Task<Result<Outcome>> GarbageCollector::sync_api_service(std::string name) {
   for (const CustomResource& had : before) {
     const bool has = std::ranges::any_of(
         served, [&](const CustomResource& r) { return r.ref.resource == had.ref.resource; });
-    if (!has) set_served(had, false, true);
+    if (!has) stop_following(had, State::unserved);
   }
-  for (const CustomResource& has : served) set_served(has, true, true);
+  for (const CustomResource& has : served) follow(has, Origin::aggregated);
   before = std::move(served);
   co_return outcome;
 }
@@ -289,7 +310,9 @@ Task<Result<Outcome>> GarbageCollector::sync_api_service(std::string name) {
 Task<Result<Outcome>> GarbageCollector::reconcile(NamespacedName key) {
   if (key.ns == kApiServiceKeys) co_return co_await sync_api_service(std::move(key.name));
   // In an incomplete graph, existing owners would seem to be absent.
-  const auto known = [](const auto& s) { return s->synced || s->gone || s->overdue; };
+  const auto known = [](const auto& s) {
+    return s->synced || s->overdue || s->state != State::served;
+  };
   while (!std::ranges::all_of(sinks_, known)) co_await synced_.wait();
   const GraphNode* node = graph_.find(key.name);
   if (node == nullptr) co_return Outcome{};
@@ -306,9 +329,13 @@ Task<Result<AnyObject>> GarbageCollector::get_live(std::uint16_t resource, Names
                                                    std::string uid) {
   auto request = objects_of(resource).get(key);
   Result<AnyObject> live = co_await std::move(request);
-  const bool absent = live ? (*live)->uid() != uid : live.error().code == Code::not_found;
-  if (absent) co_return AnyObject();
-  co_return live;
+  if (live) co_return (*live)->uid() == uid ? *live : AnyObject();
+  if (live.error().code != Code::not_found) co_return live;
+  // A version that is no longer served is not found either, but that error names no object.
+  const bool names_object = live.error().details && !live.error().details->name.empty();
+  if (names_object || resource < built_in_count_ || sinks_[resource]->state == State::deleted)
+    co_return AnyObject();
+  co_return Error{Code::unavailable, live.error().message};
 }
 
 Task<Result<void>> GarbageCollector::attempt_to_delete(GraphNode node) {
@@ -348,8 +375,7 @@ std::optional<std::uint16_t> GarbageCollector::resource_of(metav1::OwnerReferenc
   const auto version = api::GroupVersion::parse(reference.api_version());
   if (!version) return std::nullopt;
   for (std::size_t i = 0; i < resources_.size(); ++i) {
-    // Such an owner may still exist, but can no longer be looked up.
-    if (sinks_[i]->remote && sinks_[i]->gone) continue;
+    if (sinks_[i]->state == State::unserved) continue;
     if (resources_[i].kind == reference.kind() && resources_[i].ref.group == version->group) {
       return static_cast<std::uint16_t>(i);
     }

@@ -267,6 +267,51 @@ def main():
         define("v2")
         migrate("wrong", "submarines", "Failed")
 
+    def owners_outlive_their_versions():
+        def define(*served):
+            versions = [
+                {**DEFINITION["spec"]["versions"][0], "name": name, "served": name in served, "storage": name == "v1"}
+                for name in ("v1", "v2")
+            ]
+            spec = {**DEFINITION["spec"], "names": {"plural": "docks", "kind": "Dock"}, "versions": versions}
+            apply({**DEFINITION, "metadata": {"name": "docks.example.com"}, "spec": spec})
+            cluster.kubectl("wait", "--for=condition=Established", "crd/docks.example.com")
+
+        def dock(version, name):
+            document = {"apiVersion": f"example.com/{version}", "kind": "Dock", "metadata": {"name": name}}
+            path = f"/apis/example.com/{version}/namespaces/default/docks"
+            made = json.loads(cluster.kubectl("create", "--raw", path, "-f", "-", stdin=json.dumps(document)).stdout)
+            return {"apiVersion": made["apiVersion"], "kind": "Dock", "name": name, "uid": made["metadata"]["uid"]}
+
+        def dependent(name, owner):
+            apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "ownerReferences": [owner]}})
+
+        def dependents():
+            return {item["metadata"]["name"] for item in cluster.json("get", "cm")["items"]} - {"kube-root-ca.crt"}
+
+        def expect_kept(*names):
+            dependent("canary", {"apiVersion": "v1", "kind": "Secret", "name": "absent", "uid": "1"})
+            wait_for("a collection", lambda: "canary" not in dependents())
+            check(dependents() == set(names), f"the dependents are {dependents()}")
+
+        define("v1")
+        cluster.kubectl("create", "quota", "docks", "--hard=count/docks.example.com=5")
+        wait_for("the quota", lambda: cluster.json("get", "quota", "docks")["status"]["used"])
+        owner = dock("v1", "north")
+        dependent("first", owner)
+        define("v2")
+        dependent("second", owner)
+        expect_kept("first", "second")
+        define()
+        dependent("third", owner)
+        expect_kept("first", "second", "third")
+        define("v2")
+        dock("v2", "south")
+        cluster.kubectl("wait", r"--for=jsonpath={.status.used.count/docks\.example\.com}=2", "quota/docks")
+        cluster.kubectl("delete", "--raw", "/apis/example.com/v2/namespaces/default/docks/north")
+        wait_for("the collection of the dependents", lambda: not dependents())
+        cluster.kubectl("wait", r"--for=jsonpath={.status.used.count/docks\.example\.com}=1", "quota/docks")
+
     def an_annotation_applied_with_a_status_has_an_owner():
         pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "cow", "annotations": {"seen": "yes"}}}
         cluster.kubectl("apply", "--server-side", "--subresource=status", "-f", "-", stdin=json.dumps(pod))
@@ -319,6 +364,7 @@ def main():
             a_dead_webhook_fails_as_its_policy_says,
             a_definition_takes_its_objects_along,
             objects_are_migrated_to_another_version,
+            owners_outlive_their_versions,
             kinds_may_be_called_like_built_in_ones,
         ],
         cluster,
