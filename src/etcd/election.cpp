@@ -131,9 +131,13 @@ Task<Result<bool>> EtcdElection::run_campaign() {
   TxnRequest txn(keys_.leader, 0);
   txn.put(keys_.leader, candidate_, candidate_lease_).else_range({keys_.leader});
   const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body());
-  if (!response) co_return response.error();
-  const auto read = parse_txn_response(*response);
-  if (!read) co_return read.error();
+  const auto read = response ? parse_txn_response(*response) : response.error();
+  if (!read) {
+    // The key may have been created. Renewing its lease would leave the cluster without a leader.
+    const std::int64_t lease = std::exchange(candidate_lease_, 0);
+    co_await revoke(lease);
+    co_return read.error();
+  }
   observed_revision_ = read->revision;
   bool won = read->succeeded;
   if (!won && !read->ranges.empty() && !read->ranges[0].kvs.empty()) {

@@ -317,6 +317,25 @@ TEST_CASE("a wiped etcd is detected even after new writes") {
   fixture.run(body);
 }
 
+TEST_CASE("a candidate gives up its lease if it does not learn whether it has won") {
+  Fixture fixture;
+  auto election = open_election(fixture.loop.env, fixture.options(), "one", "about");
+  REQUIRE(election.has_value());
+  auto campaign = [&]() -> Task<void> { (void)co_await (*election)->campaign(); };
+  auto body = [&]() -> Task<void> {
+    fixture.lose(true);
+    TaskGroup group(fixture.loop.env.executor);
+    group.spawn("candidate", campaign());
+    while (fixture.etcd.asked["/v3/kv/txn"] < 2) co_await fixture.loop.clock.sleep_for(5ms);
+    CHECK(fixture.etcd.asked["/v3/lease/revoke"] == 1);
+    CHECK(fixture.etcd.asked["/v3/lease/grant"] == 2);
+    group.cancel();
+    co_await group.join();
+    co_await (*election)->close();
+  };
+  fixture.run(body);
+}
+
 TEST_CASE("the leader can be cancelled") {
   Fixture fixture;
   auto election = open_election(fixture.loop.env, fixture.options(), "one", "about");
