@@ -48,11 +48,13 @@ Finding evaluate(bool passed, std::string detail) {
   return {passed ? CheckStatus::pass : CheckStatus::fail, std::move(detail)};
 }
 
-// Checks that only the owner, which must be root or skiff's user, has access to the file.
+// Checks that the file's mode has no bits beyond `limit`.
 Finding check_file(const std::string& path, mode_t limit) {
   struct stat info {};
-  if (::stat(path.c_str(), &info) != 0)
-    return {CheckStatus::not_applicable, path + " does not exist"};
+  if (::stat(path.c_str(), &info) != 0) {
+    if (errno == ENOENT) return {CheckStatus::not_applicable, path + " does not exist"};
+    return {CheckStatus::fail, errno_error(errno, "failed to stat " + path).message};
+  }
   const mode_t mode = info.st_mode & 0777U;
   char text[8];
   std::snprintf(text, sizeof text, "%04o", mode);
@@ -111,6 +113,8 @@ Task<Finding> read_only_port(const Probe* p) {
 
 Task<Finding> profiling(const Probe* p) {
   const auto response = co_await cli::get_json(p->client, "/debug/pprof/");
+  if (!response && response.error().code != Code::not_found)
+    co_return Finding{CheckStatus::fail, response.error().message};
   co_return evaluate(!response, response ? "profiling is enabled" : "profiling is disabled");
 }
 
@@ -154,7 +158,6 @@ Task<Finding> secrets_encrypted(const Probe* p) {
                                     : "Secrets are stored unencrypted");
 }
 
-// Objects cannot be created in a missing namespace, and a pod needs its ServiceAccount.
 Task<Finding> namespace_admission_enabled(const Probe* p) {
   const client::Ref at{"", "v1", "configmaps", "skiff-check-security-nowhere"};
   api::Document<api::corev1::ConfigMap> document;
@@ -162,6 +165,8 @@ Task<Finding> namespace_admission_enabled(const Probe* p) {
   client::WriteOptions options;
   options.dry_run = true;
   const auto created = co_await p->client->create(at, std::move(document).release(), options);
+  if (!created && created.error().code != Code::not_found)
+    co_return Finding{CheckStatus::fail, created.error().message};
   co_return evaluate(!created, created ? "objects can be created in nonexistent namespaces"
                                        : "objects in nonexistent namespaces are rejected");
 }
