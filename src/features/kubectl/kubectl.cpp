@@ -109,6 +109,11 @@ Result<void> prepare(Request& r) {
   if (std::ranges::count(kLevels, r.options.text("validate")) == 0) {
     return bad_request("--validate must be strict, warn or ignore");
   }
+  constexpr std::string_view kCascades[] = {"",       "background", "foreground",
+                                            "orphan", "true",       "false"};
+  if (std::ranges::count(kCascades, r.options.text("cascade")) == 0) {
+    return bad_request("--cascade must be background, foreground or orphan");
+  }
   return check_arguments(r);
 }
 

@@ -287,6 +287,21 @@ def a_short_command_is_no_failure():
     check(code == 0 and "deleted" in said, said + complaint)
 
 
-raise SystemExit(
-    harness.run_steps("kubectl verbs", [start, output_matches_kubectl, a_short_command_is_no_failure], cluster)
-)
+def dependents_are_deleted_only_on_request():
+    def delete(cascade):
+        return run([cluster.skiff, "kubectl"], "ours00", f"delete cm parent --cascade={cascade} --wait=false", "")[0]
+
+    cluster.kubectl("create", "-n", "ours00", "configmap", "parent")
+    uid = cluster.json("get", "-n", "ours00", "cm", "parent")["metadata"]["uid"]
+    owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "parent", "uid": uid}
+    metadata = {"name": "child", "namespace": "ours00", "ownerReferences": [owner]}
+    cluster.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
+    check(delete("orphans") != 0, "a misspelled policy was accepted")
+    check(delete("false") == 0, "kubectl's older name for orphan was refused")
+    wait_for(
+        "an orphan", lambda: not cluster.json("get", "-n", "ours00", "cm", "child")["metadata"].get("ownerReferences")
+    )
+
+
+STEPS = [start, output_matches_kubectl, a_short_command_is_no_failure, dependents_are_deleted_only_on_request]
+raise SystemExit(harness.run_steps("kubectl verbs", STEPS, cluster))

@@ -121,9 +121,9 @@ Task<Result<void>> delete_one(Session* s, const api::Resource* r, client::Ref re
   if (s->request.grace_period >= 0) options.grace_period_seconds = s->request.grace_period;
   if (s->request.force) options.grace_period_seconds = 0;
   const std::string& cascade = s->request.options.text("cascade");
-  options.propagation_policy = cascade == "orphan"       ? "Orphan"
-                               : cascade == "foreground" ? "Foreground"
-                                                         : "Background";
+  options.propagation_policy = cascade == "orphan" || cascade == "false" ? "Orphan"
+                               : cascade == "foreground"                 ? "Foreground"
+                                                                         : "Background";
   options.dry_run = s->request.dry_run == "server";
   const bool is_client_dry_run = s->request.dry_run == "client";
   Result<ObjectPtr> deleted = ObjectPtr();
