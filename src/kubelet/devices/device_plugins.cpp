@@ -6,6 +6,7 @@
 
 #include "common/pod.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/grpc/message.hpp"
@@ -32,11 +33,12 @@ std::map<std::string, std::int64_t> extended_resources(corev1::Container contain
   return out;
 }
 
-Result<DeviceEdits> edits_of(const std::string& response, const std::vector<Value>& cdi) {
+// Adds the edits of a plugin's ContainerAllocateResponse to `out`.
+Result<void> add_response(const std::string& response, const std::vector<Value>& cdi,
+                          DeviceEdits& out) {
   SKIFF_TRY(const Fields fields, Fields::read(response));
-  DeviceEdits out;
   SKIFF_TRY(const grpc::Strings env, fields.map(1));
-  out.env.assign(env.begin(), env.end());
+  out.env.insert(out.env.end(), env.begin(), env.end());
   for (const std::string_view one : fields.items(2)) {
     SKIFF_TRY(const Fields m, Fields::read(one));
     runtime::Mount mount;
@@ -49,12 +51,13 @@ Result<DeviceEdits> edits_of(const std::string& response, const std::vector<Valu
     SKIFF_TRY(const Fields d, Fields::read(one));
     out.devices.push_back({d.text(2), d.text(1), d.text(3)});
   }
-  SKIFF_TRY(out.annotations, fields.map(4));
+  SKIFF_TRY(const grpc::Strings annotations, fields.map(4));
+  out.annotations.insert(annotations.begin(), annotations.end());
   for (const std::string_view one : fields.items(5)) {
     SKIFF_TRY(const Fields device, Fields::read(one));
     SKIFF_CHECK(add_cdi_device(cdi, device.text(1), out));
   }
-  return out;
+  return {};
 }
 
 }  // namespace
@@ -189,12 +192,9 @@ DeviceManager::DeviceAllocation* DeviceManager::find(const std::string& uid,
 }
 
 std::optional<Rejection> DeviceManager::check_admission(corev1::Pod pod) const {
-  std::map<std::string, std::int64_t> requested;
-  for (const corev1::Container c : pod.spec().containers()) {
-    for (const auto& [name, count] : extended_resources(c)) requested[name] += count;
-  }
   const std::string& uid = pod.uid();
-  for (const auto& [name, count] : requested) {
+  for (const auto& [name, limit] : api::pod_limits(pod.json())) {
+    const std::int64_t count = limit.value();
     // Extended resources added to the Node by hand have no devices to allocate.
     const bool known = resources_.contains(name);
     const auto available = static_cast<std::int64_t>(available_devices(name, uid).size());
@@ -262,12 +262,7 @@ Task<Result<DeviceEdits>> DeviceManager::allocate(PodPtr pod, std::string contai
     }
     auto read = [] { return read_cdi_directories(); };
     const std::vector<Value> cdi = co_await env_.blocking->run(std::move(read));
-    SKIFF_CO_TRY(const DeviceEdits edits, edits_of(reply, cdi));
-    out.env.insert(out.env.end(), edits.env.begin(), edits.env.end());
-    out.mounts.insert(out.mounts.end(), edits.mounts.begin(), edits.mounts.end());
-    out.devices.insert(out.devices.end(), edits.devices.begin(), edits.devices.end());
-    out.groups.insert(out.groups.end(), edits.groups.begin(), edits.groups.end());
-    out.annotations.insert(edits.annotations.begin(), edits.annotations.end());
+    SKIFF_CO_CHECK(add_response(reply, cdi, out));
   }
   co_return out;
 }

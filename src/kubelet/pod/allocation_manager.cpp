@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <vector>
 
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/quantity.hpp"
 
 namespace skiff::kubelet {
@@ -64,7 +65,7 @@ void AllocationManager::reserve_resources(const std::string& uid, const Resource
 
 bool AllocationManager::reserve_ports(const std::string& uid, corev1::Pod pod) {
   std::vector<std::pair<std::pair<std::string, std::int64_t>, HostPort>> requested;
-  for (const auto c : pod.spec().containers()) {
+  const auto request = [&](corev1::Container c) {
     for (const auto p : c.ports()) {
       if (p.host_port() == 0) continue;
       std::string address = p.host_ip();
@@ -72,6 +73,10 @@ bool AllocationManager::reserve_ports(const std::string& uid, corev1::Pod pod) {
       const std::string protocol = p.protocol().empty() ? "TCP" : p.protocol().str();
       requested.push_back({{protocol, p.host_port()}, {std::move(address), uid}});
     }
+  };
+  for (const auto c : pod.spec().containers()) request(c);
+  for (const auto c : pod.spec().init_containers()) {
+    if (api::is_sidecar(c)) request(c);
   }
   std::map<std::pair<std::string, std::int64_t>, std::set<std::string_view>> addresses;
   for (const auto& [port, host_port] : requested) addresses[port].insert(host_port.address);

@@ -31,11 +31,12 @@ void add_service(Environment& env, corev1::Service service) {
     if (p.name().empty()) continue;
     env.put(prefix + "_SERVICE_PORT_" + upper_name(p.name()), std::to_string(p.port()));
   }
+  const std::string host = ip.find(':') == std::string::npos ? ip : "[" + ip + "]";
   for (std::size_t i = 0; i < ports.size(); ++i) {
     const std::string protocol = ports[i].protocol().empty() ? "TCP" : ports[i].protocol().str();
     const std::string scheme = lower(protocol);
     const std::string number = std::to_string(ports[i].port());
-    const std::string url = scheme + "://" + ip + ":" + number;
+    const std::string url = scheme + "://" + host + ":" + number;
     const std::string port_prefix = prefix + "_PORT_" + number + "_" + protocol;
     if (i == 0) env.put(prefix + "_PORT", url);
     env.put(port_prefix, url);

@@ -463,6 +463,9 @@ def devices_are_given_to_containers():
     check(cluster.json("get", "pod", "later")["status"]["phase"] == "Pending", "there was no device left")
     cluster.kubectl("delete", "pod", "worker")
     ready("later")
+    init = [{"name": "init", "image": "local/busybox:1", "command": ["true"], **asks}]
+    apply(pod("bound", initContainers=init, nodeName=node_name()))
+    wait_for("a rejection", lambda: cluster.json("get", "pod", "bound")["status"]["phase"] == "Failed")
     os.kill(plugins["gpus"].process.pid, signal.SIGUSR1)
     wait_for("one that is ill", lambda: amounts() == ("2", "1"), 20)
 

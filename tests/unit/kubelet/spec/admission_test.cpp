@@ -96,4 +96,9 @@ TEST_CASE("a host port belongs to one pod") {
   allocations.release("a");
   allocations.release("b");
   CHECK(allocations.reserve_ports("d", *pod("hostPort: 80, hostIP: 0.0.0.0")));
+  const auto with_init = [](const std::string& policy) {
+    return builders::typed_pod("{initContainers: [{" + policy + "ports: [{hostPort: 80}]}]}");
+  };
+  CHECK_FALSE(allocations.reserve_ports("e", *with_init("restartPolicy: Always, ")));
+  CHECK(allocations.reserve_ports("e", *with_init("")));
 }

@@ -166,6 +166,8 @@ TEST_CASE("variables of services") {
         "MY_DB_PORT_5432_TCP_PROTO=tcp\nMY_DB_PORT_5432_TCP_PORT=5432\n"
         "MY_DB_PORT_5432_TCP_ADDR=10.43.0.9\n");
   CHECK(f.of("{name: a}], enableServiceLinks: false, x: [", sources).empty());
+  sources.services = {service("default", "six", "{clusterIP: 'fd00::9', ports: [{port: 80}]}")};
+  CHECK(f.of("{name: a}", sources).find("\nSIX_PORT=tcp://[fd00::9]:80\n") != std::string::npos);
 }
 
 TEST_CASE("labels and annotations as the downward API's files") {
