@@ -164,11 +164,12 @@ Task<void> watch_ranges(Core* core) {
 }
 
 Task<void> watch_addresses(Core* core) {
-  for (;;) {
+  for (bool missed_events = false;; missed_events = true) {
     store::WatchOptions options;
     options.range = store::Range::prefix(keys::of(kGroup, "ipaddresses", "", ""));
     auto watch = core->store.watch(std::move(options));
     if (!watch) co_return;
+    if (missed_events) rebuild_allocator(*core);
     for (;;) {
       const auto events = co_await (*watch)->next();
       if (!events && events.error().code == Code::expired) break;
