@@ -308,10 +308,10 @@ void sysctls(PodSpec spec, int minor, Violations& found) {
   if (!bad.empty()) found.push_back({"forbidden sysctls", bad});
 }
 
-void sysctls_1_0(ObjectMeta, PodSpec spec, Violations& found) { sysctls(spec, 0, found); }
-void sysctls_1_27(ObjectMeta, PodSpec spec, Violations& found) { sysctls(spec, 27, found); }
-void sysctls_1_29(ObjectMeta, PodSpec spec, Violations& found) { sysctls(spec, 29, found); }
-void sysctls_1_32(ObjectMeta, PodSpec spec, Violations& found) { sysctls(spec, 32, found); }
+template <int kMinor>
+void sysctls_of(ObjectMeta, PodSpec spec, Violations& found) {
+  sysctls(spec, kMinor, found);
+}
 
 void host_process(ObjectMeta, PodSpec spec, Violations& found) {
   const Violators violators = contexts_where(
@@ -447,7 +447,7 @@ constexpr Level kBaseline = Level::baseline;
 constexpr Level kRestricted = Level::restricted;
 
 // In the order in which upstream reports.
-constexpr std::array<Rule, 30> kRules{{
+constexpr std::array<Rule, 31> kRules{{
     {kBaseline, 0, kLatest, app_armor},
     {kBaseline, 0, kLatest, added_capabilities, 22},
     {kBaseline, 0, kLatest, host_namespaces},
@@ -461,10 +461,11 @@ constexpr std::array<Rule, 30> kRules{{
     {kBaseline, 31, kLatest, se_linux_1_31},
     {kBaseline, 0, 18, seccomp_annotations},
     {kBaseline, 19, kLatest, seccomp, 19},
-    {kBaseline, 0, 26, sysctls_1_0},
-    {kBaseline, 27, 28, sysctls_1_27},
-    {kBaseline, 29, 31, sysctls_1_29},
-    {kBaseline, 32, kLatest, sysctls_1_32},
+    {kBaseline, 0, 26, sysctls_of<0>},
+    {kBaseline, 27, 28, sysctls_of<27>},
+    {kBaseline, 29, 31, sysctls_of<29>},
+    {kBaseline, 32, 36, sysctls_of<32>},
+    {kBaseline, 37, kLatest, sysctls_of<37>},
     {kBaseline, 0, kLatest, host_process},
     {kRestricted, 8, 24, escalation},
     {kRestricted, 25, kLatest, on_linux<escalation>},
