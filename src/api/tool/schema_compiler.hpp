@@ -41,6 +41,7 @@ struct FieldDef {
   bool pointer = false;
   bool always = false;
   bool inlined = false;
+  bool repeated = false;  // declared before, for earlier releases
   int number = 0;
   int embedded_in[2] = {0, 0};
   std::map<std::string, std::string> attributes;  // `min(0)` -> {"min", "0"}
@@ -68,6 +69,7 @@ struct SubDef {
   std::string group;
   std::string version;
   std::vector<std::string> verbs;
+  Releases releases = {};
 };
 
 struct ColumnDef {

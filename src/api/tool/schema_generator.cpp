@@ -127,7 +127,8 @@ class Generator {
       if (schema_.type_index.contains(r.package + "." + r.kind + "List"))
         reach(r.package + "." + r.kind + "List", used);
       for (const SubDef& s : r.subresources)
-        if (!s.type.empty()) reach(schema_.resolve(r.package, s.type, r.where), used);
+        if (!s.type.empty() && s.releases.contain(release_))
+          reach(schema_.resolve(r.package, s.type, r.where), used);
     }
     return used;
   }
@@ -248,7 +249,12 @@ class Generator {
       auto value = [&](const char* name, std::string fallback) {
         return r.attributes.contains(name) ? r.attributes.at(name) : fallback;
       };
-      for (const SubDef& s : r.subresources) subresource(r, s, subs);
+      const std::size_t first_sub = sub_count;
+      for (const SubDef& s : r.subresources) {
+        if (!s.releases.contain(release_)) continue;
+        subresource(r, s, subs);
+        ++sub_count;
+      }
       for (const ColumnDef& c : r.columns)
         columns += "    {" + literal(c.name) + ", " + literal(c.type) + ", " + literal(c.format) +
                    ", {}, " + (c.wide ? "1" : "0") + "},\n";
@@ -265,12 +271,11 @@ class Generator {
           verb_bits(split_words(value(
                         "verbs", "create delete deletecollection get list patch update watch")),
                     r.where) +
-          ", " + slice("kSubresources", sub_count, r.subresources.size()) + ", " +
+          ", " + slice("kSubresources", first_sub, sub_count - first_sub) + ", " +
           slice("kColumns", column_count, r.columns.size()) + ", &kTypes[" +
           std::to_string(index_.at(r.package + "." + r.kind)) + "], " +
           (r.attributes.contains("volatile") ? "true" : "false") + ", " +
           literal(group_name(stored.at(0))) + ", " + literal(stored.at(1)) + "},\n";
-      sub_count += r.subresources.size();
       column_count += r.columns.size();
     }
     return "constinit const Subresource kSubresources[] = {\n" + subs +

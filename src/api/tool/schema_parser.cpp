@@ -189,12 +189,22 @@ class Parser {
       }
       f.attributes.insert(std::move(attribute));
     }
+    for (const FieldDef& other : type_->fields) {
+      if (f.inlined || other.name != f.name) continue;
+      if (other.releases.last >= f.releases.first || other.type != f.type ||
+          other.pointer != f.pointer) {
+        fail(where_, "a field can be declared again only for later releases, with the same type");
+      }
+      f.repeated = true;
+    }
     type_->fields.push_back(std::move(f));
     description_ = &type_->fields.back().description;
   }
 
   void subresource(const std::vector<std::string>& w) {
-    SubDef s{w[1], w[2], w[2], "", "", {w.begin() + 3, w.end()}};
+    SubDef s{w[1], w[2], w[2], "", "", {}};
+    for (std::size_t i = 3; i < w.size(); ++i)
+      if (!limit(s.releases, w[i])) s.verbs.push_back(w[i]);
     if (s.kind[0] == '=') {
       s.kind.erase(0, 1);
       s.type.clear();

@@ -149,6 +149,7 @@ class ViewGenerator {
         "\nstruct " + type.name + " : " + base + " {\n  using " + base + "::" + base + ";\n";
     add_resource_name(type);
     for (const FieldDef& field : type.fields) {
+      if (field.repeated) continue;
       const std::string name = snake_case(field.name);
       const std::string accessor = accessor_name(field) + "() const";
       const std::string member = "json()[\"" + field.name + "\"]";
@@ -215,7 +216,8 @@ std::string generate_editors(const Schema& schema, const std::string& package) {
     classes += "\ntemplate <>\nstruct Editor<" + view + "> : StructEditor {\n" +
                "  using StructEditor::StructEditor;\n  " + view + " view() const { return " + view +
                "(json()); }\n";
-    for (const FieldDef& field : type.fields) classes += editor_members(names, schema, field);
+    for (const FieldDef& field : type.fields)
+      if (!field.repeated) classes += editor_members(names, schema, field);
     classes += "};\n";
   }
   return names.preamble({"api/editor", names.header_of(package, "views")}, "editors") +

@@ -171,7 +171,7 @@ Value type_schema(Dialect dialect, const Type& type) {
     properties.set(f.name, field_schema(dialect, f));
     // As upstream, required fields are those that the Go types always serialize. Other fields that
     // validation requires are often defaulted, so client-side validation must not demand them.
-    if (f.always && !f.optional && f.default_json.empty()) required.push_back(f.name);
+    if (f.always && !f.optional) required.push_back(f.name);
   }
   Value out = typed("object");
   if (!type.description.empty()) out.set("description", type.description);
