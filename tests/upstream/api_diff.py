@@ -24,6 +24,7 @@ IGNORED = re.compile(r"\bv\d+(alpha|beta)\d+\b|helm\.cattle\.io")  # unstable ve
 FREE_FORM = re.compile(r"\.(RawExtension|FieldsV1|JSON|JSONSchemaPropsOr\w+|Patch|CustomResourceSubresourceStatus)$")
 RBAC = "/apis/rbac.authorization.k8s.io/v1/"
 RBAC_RESOURCES = ("clusterroles", "clusterrolebindings", "roles", "rolebindings")
+DISCOVERED = ("singularName", "namespaced", "group", "version", "kind", "verbs", "shortNames", "categories")
 MARKERS = ("list-type", "list-map-keys", "map-type", "patch-strategy", "patch-merge-key")
 
 
@@ -74,6 +75,22 @@ def fields(document):
                 markers["map-type"] = markers["map-type"] or "granular"
             found[name, field] = {"type": shape(schema), "required": field in definition.get("required", []), **markers}
     return found
+
+
+def resources(documents):
+    """(group version, resource) -> its entry, for the stable versions among APIResourceLists."""
+    return {
+        (document["groupVersion"], name): name == "" or entry
+        for document in documents
+        if "resources" in document and not IGNORED.search(document["groupVersion"])
+        for name, entry in [("", None)]
+        + [(r["name"], {key: r.get(key) for key in DISCOVERED}) for r in document["resources"]]
+    }
+
+
+def discovery_of(get):
+    versions = [version["groupVersion"] for group in get("/apis")["groups"] for version in group["versions"]]
+    return [get("/api/v1")] + [get("/apis/" + version) for version in versions]
 
 
 def grants(objects):
@@ -174,13 +191,14 @@ def main():
         metavar="FILE",
         help="YAML lists of roles and bindings to use instead",
     )
+    parser.add_argument("--discovery", type=pathlib.Path, metavar="DIR", help="upstream's api/discovery")
     parser.add_argument("--gates", type=pathlib.Path, metavar="FILE", help="upstream's versioned_feature_list.yaml")
     parser.add_argument(
         "--version", default=harness.KUBERNETES, help="the release that skiff emulates (default %(default)s)"
     )
     args = parser.parse_args()
-    if not (args.openapi or args.kubeconfig or args.roles or args.gates):
-        parser.error("name at least one of --openapi, --kubeconfig, --roles and --gates")
+    if not (args.openapi or args.kubeconfig or args.roles or args.discovery or args.gates):
+        parser.error("name at least one of --openapi, --kubeconfig, --roles, --discovery and --gates")
     harness.fetch_kubectl()
     # The upstream server cannot be reached from the namespace, in which this script is run again.
     with tempfile.NamedTemporaryFile("w") as saved:
@@ -199,6 +217,9 @@ def main():
             own = get("/openapi/v2")
             count += report("Operations", operations(document), operations(own))
             count += report("Fields", fields(document), fields(own))
+        if args.discovery:
+            theirs = [json.loads(path.read_text()) for path in args.discovery.glob("*.json")]
+            count += report("Discovery", resources(theirs), resources(discovery_of(get)))
         if roles:
             count += report("Default roles", grants(roles), grants(roles_of(get)))
     finally:

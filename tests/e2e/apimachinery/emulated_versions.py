@@ -5,6 +5,7 @@ With --upstream DIR, the same expectations are checked against that kube-apiserv
 """
 import collections
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -108,11 +109,28 @@ FEATURES = [
     Feature(None, 37, "storage.k8s.io/v1/csidrivers", {}, "preventPodSchedulingIfMissing"),
 ]
 
+# Gates that one write does not show: the method of Test that tells whether each is on, and the version from which it is.
+BEHAVIORS = {
+    "ClearingNominatedNodeNameAfterBinding": ("binding_clears_the_nomination", 35),
+    "ConstrainedImpersonation": ("can_impersonate_for_one_verb", 36),
+    "DRAResourceClaimGranularStatusAuthorization": ("reserving_needs_a_permission", 36),
+    "DeploymentReplicaSetTerminatingReplicas": ("counts_terminating_replicas", 35),
+    "InPlacePodVerticalScalingInitContainers": ("can_resize_init_container", 36),
+    "MutablePodResourcesForSuspendedJobs": ("can_resize_suspended_job", 36),
+    "MutableSchedulingDirectivesForSuspendedJobs": ("can_move_job_that_has_run", 36),
+    "PodTopologyLabelsAdmission": ("binding_copies_the_zone", 35),
+    "StrictIPCIDRValidation": ("is_strict", 36),
+}
+GATE_TABLE = (harness.ROOT / "src/api/schema/gate_table.hpp").read_text()
+SWITCHABLE = dict(re.findall(r'\{"(\w+)", "([-+TF.]+)", Support::switchable', GATE_TABLE))
+
 
 class Test:
     def __init__(self):
         self.cluster = cluster_from_arguments(__doc__)
         self.upstream = isinstance(self.cluster, UpstreamCluster)
+        with open(self.cluster.data / "tokens.csv", "a") as tokens:
+            tokens.write("user,user,user\n")
         self.flags, self.newest = self.cluster.flags, 37
         if self.upstream:
             text = subprocess.check_output([self.cluster.programs / "kube-apiserver", "--version"], text=True)
@@ -148,16 +166,95 @@ class Test:
         path = "networking.k8s.io/v1" + NS + "networkpolicies?dryRun=All"
         return not self.send("POST", path, {"metadata": {"name": "x"}, "spec": HOST_BITS})
 
-    def can_resize_suspended_job(self):
-        def spec(**container):
-            return {
-                "suspend": True,
-                "template": {"spec": {"restartPolicy": "Never", "containers": [{**BOX, **container}]}},
-            }
+    def create(self, path, name, **fields):
+        check(self.send("POST", path, {"metadata": {"name": name}, **fields}), f"{path} {name} is invalid")
+        return f"{path}/{name}"
 
-        path = "batch/v1" + NS + "jobs"
-        self.send("POST", path, {"metadata": {"name": "j"}, "spec": spec()})
-        return bool(self.send("PATCH", path + "/j", {"spec": spec(resources={"limits": {"cpu": "1"}})}))
+    def allow_user(self, name, *rules):
+        """`rules` are (verb, group, resource)."""
+        rbac = "rbac.authorization.k8s.io/v1/"
+        rules = [{"verbs": [verb], "apiGroups": [group], "resources": [resource]} for verb, group, resource in rules]
+        self.create(rbac + "clusterroles", name, rules=rules)
+        subjects, role = [{"kind": "User", "name": "user"}], {"kind": "ClusterRole", "name": name}
+        self.create(rbac + "clusterrolebindings", name, subjects=subjects, roleRef=role)
+
+    def suspended_job(self, name):
+        template = {"spec": {"restartPolicy": "Never", "containers": [BOX]}}
+        return self.create("batch/v1" + NS + "jobs", name, spec={"suspend": True, "template": template})
+
+    def can_resize_suspended_job(self):
+        spec = {"containers": [{**BOX, "resources": {"limits": {"cpu": "1"}}}]}
+        return bool(self.send("PATCH", self.suspended_job("resized"), {"spec": {"template": {"spec": spec}}}))
+
+    def can_move_job_that_has_run(self):
+        job = self.suspended_job("moved")
+        status = {"startTime": "2026-01-01T00:00:00Z", "conditions": [{"type": "Suspended", "status": "True"}]}
+        check(self.send("PATCH", job + "/status", {"status": status}), "the Job's status")
+        return bool(self.send("PATCH", job, {"spec": {"template": {"spec": {"nodeSelector": LABELS}}}}))
+
+    def bound_pod(self, name):
+        self.send("POST", "v1/nodes", {"metadata": {"name": name, "labels": {"topology.kubernetes.io/zone": "z"}}})
+        path = self.create("v1" + NS + "pods", name, spec={"containers": [BOX]})
+        check(self.send("PATCH", path + "/status", {"status": {"nominatedNodeName": name}}), "the nomination")
+        self.create(path + "/binding", name, target={"name": name})
+        return self.send("GET", path)
+
+    def binding_clears_the_nomination(self):
+        return "nominatedNodeName" not in self.bound_pod("nominated")["status"]
+
+    def binding_copies_the_zone(self):
+        return "labels" in self.bound_pod("zoned")["metadata"]
+
+    def can_resize_init_container(self):
+        def spec(cpu):
+            return {"initContainers": [{"name": "init", "image": "i", "resources": {"requests": {"cpu": cpu}}}]}
+
+        path = self.create("v1" + NS + "pods", "resized", spec={"containers": [BOX], **spec("1")})
+        return bool(self.send("PATCH", path + "/resize", {"spec": spec("2")}))
+
+    def counts_terminating_replicas(self):
+        spec = {"selector": {"matchLabels": LABELS}, "template": TEMPLATE}
+        paths = [self.create("apps/v1" + NS + kind, "x", spec=spec) for kind in ("deployments", "replicasets")]
+        answers = [self.send("PATCH", path + "/status", {"status": {"terminatingReplicas": 1}}) for path in paths]
+        [kept] = {"terminatingReplicas" in answer["status"] for answer in answers}
+        return kept
+
+    def can_impersonate_for_one_verb(self):
+        self.allow_user(
+            "impersonator",
+            ("impersonate:user-info", "authentication.k8s.io", "users"),
+            ("impersonate-on:user-info:list", "", "nodes"),
+            ("list", "", "limitranges"),
+        )
+        harness.wait_for("the role", lambda: self.cluster.request("GET", "/api/v1/limitranges", user="user")[0] == 200)
+        headers = {"Impersonate-User": "system:kube-scheduler"}
+        return self.cluster.request("GET", "/api/v1/nodes", user="user", headers=headers)[0] == 200
+
+    def reserving_needs_a_permission(self):
+        self.allow_user("reserver", ("*", "resource.k8s.io", "resourceclaims/status"))
+        path = "/apis/" + self.create("resource.k8s.io/v1" + NS + "resourceclaims", "c", spec={}) + "/status"
+        harness.wait_for("the role", lambda: self.cluster.request("GET", path, user="user")[0] == 200)
+        status = {"allocation": {}, "reservedFor": [{"resource": "pods", "name": "p", "uid": "u"}]}
+        code, answer = self.cluster.request("PATCH", path, {"status": status}, user="user")
+        check(code == 200 or "resourceclaims/binding" in answer["message"], answer)
+        return code != 200
+
+    def baseline_allows(self, sysctl, version):
+        labels = {"enforce": "baseline", "enforce-version": version}
+        labels = {"pod-security.kubernetes.io/" + key: value for key, value in labels.items()}
+        name = version.replace(".", "-")
+        self.send("POST", "v1/namespaces", {"metadata": {"name": name, "labels": labels}})
+        self.create(f"v1/namespaces/{name}/serviceaccounts", "default")
+        spec = {"containers": [BOX], "securityContext": {"sysctls": [{"name": sysctl, "value": "0"}]}}
+        body = {"metadata": {"name": "x"}, "spec": spec}
+        return self.cluster.request("POST", f"/api/v1/namespaces/{name}/pods", body)[0] == 201
+
+    def csi_node_has_status(self):
+        path = self.create("storage.k8s.io/v1/csinodes", "n", spec={"drivers": []})
+        spec = {"drivers": [{"name": "a.io", "nodeID": "n"}]}
+        code, answer = self.cluster.request("PATCH", f"/apis/{path}/status", {"spec": spec})
+        check(code == 404 or (code == 200 and not answer["spec"]["drivers"]), answer)
+        return code == 200
 
     def version(self, minor):
         if minor > self.newest:
@@ -169,8 +266,11 @@ class Test:
             self.cluster.expect(200 if minor >= since else 404, "GET", path)
         wrong = [feature.word for feature in FEATURES if self.has(feature) != (minor >= feature.since)]
         check(not wrong, f"wrong in 1.{minor}: {wrong}")
-        check(self.is_strict() == (minor >= 36), "host bits in a CIDR")
-        check(self.can_resize_suspended_job() == (minor >= 36), "the resources of a suspended Job")
+        wrong = [gate for gate, (method, since) in BEHAVIORS.items() if getattr(self, method)() != (minor >= since)]
+        check(not wrong, f"wrong in 1.{minor}: {wrong}")
+        check(self.baseline_allows("net.ipv4.tcp_notsent_lowat", "latest") == (minor >= 37), "a sysctl of 1.37")
+        check(not self.baseline_allows("net.ipv4.tcp_notsent_lowat", "v1.36"), "it is not safe in a policy of 1.36")
+        check(self.csi_node_has_status() == (minor >= 37), "csinodes/status")
         if self.upstream and minor != self.newest:
             return  # upstream keeps the schema and the version of its binary
         for address in "010.1.2.3", "::ffff:10.1.2.3":
@@ -190,25 +290,17 @@ class Test:
             self.cluster.expect(201 if minor in versions else 400, "POST", path, body)
 
     def gates(self, minor, enabled):
-        """Switches every gate of FEATURES that has the other value in that version, and is not locked there."""
+        """Switches every gate that has the other value in that version, and is not locked there."""
         if minor > self.newest:
             return
-        locked = {
-            37: [
-                "DRADeviceTaints",
-                "ImageVolume",
-                "HostnameOverride",
-                "HPAConfigurableTolerance",
-                "RelaxedServiceNameValidation",
-            ]
-        }
-        absent = ["HPAGeneration"] * (minor < 37) + ["RestartAllContainersOnContainerExits"] * (minor < 35)
-        chosen = [f for f in FEATURES if f.gate and f.gate not in locked.get(minor, []) + absent]
-        chosen = [f for f in chosen if (minor >= f.since) != enabled]
-        names = [f.gate for f in chosen] + ["StrictIPCIDRValidation"]
+        names = [name for name, stages in SWITCHABLE.items() if stages[minor - 34] == ("-" if enabled else "+")]
+        if minor >= 37:
+            names.remove("DRADeviceTaints")  # DeviceTaintRules need it
         self.start(minor, ",".join(f"{name}={str(enabled).lower()}" for name in names))
-        wrong = [feature.gate for feature in chosen if self.has(feature) != enabled]
-        check(not wrong and self.is_strict() == enabled, f"not switched in 1.{minor}: {wrong}")
+        found = {feature.gate: self.has(feature) for feature in FEATURES if feature.gate in names}
+        found.update({gate: getattr(self, BEHAVIORS[gate][0])() for gate in names if gate in BEHAVIORS})
+        wrong = [gate for gate in names if found.get(gate) != enabled]
+        check(names and not wrong, f"not switched in 1.{minor}, or without a test: {wrong}")
 
     def bad_flags_are_refused(self):
         if self.upstream:
@@ -231,6 +323,8 @@ def main():
     steps = [harness.named(f"version_1_{minor}", lambda minor=minor: test.version(minor)) for minor in range(34, 38)]
     steps += [
         harness.named("gates_enabled_in_1_34", lambda: test.gates(34, True)),
+        harness.named("gates_enabled_in_1_35", lambda: test.gates(35, True)),
+        harness.named("gates_disabled_in_1_36", lambda: test.gates(36, False)),
         harness.named("gates_disabled_in_1_37", lambda: test.gates(37, False)),
         test.bad_flags_are_refused,
     ]

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Checks JSON and protobuf encoding against the fully populated fixtures of every kind in the Go
-module k8s.io/api. This script fetches them; an API server unit test does the comparison."""
+module k8s.io/api, for each emulated version. This script fetches them; an API server unit test does the comparison."""
 import json
 import os
 import pathlib
@@ -11,6 +11,7 @@ import sys
 import harness
 
 TESTS = harness.ROOT / "build" / "tests" / "test_apiserver"
+MODULES = {"1.34": "v0.34.3", "1.35": "v0.35.12", "1.36": "v0.36.0", "1.37": "v0.37.4"}
 
 
 def main():
@@ -18,15 +19,13 @@ def main():
         harness.skip("needs Go, to fetch k8s.io/api with")
     if not TESTS.exists():
         harness.skip(f"needs {TESTS}")
-    # Uses the version that the Go clients require. `go mod download` works with an older Go too.
-    required = (
-        (harness.ROOT / "tests" / "e2e" / "apimachinery" / "clients" / "go" / "go.mod")
-        .read_text()
-        .split("k8s.io/api ")[1]
-        .split()[0]
-    )
+    return max(compare(release, module) for release, module in MODULES.items())
+
+
+def compare(release, module):
+    # `go mod download` works with an older Go too.
     done = subprocess.run(
-        ["go", "mod", "download", "-json", f"k8s.io/api@{required}"],
+        ["go", "mod", "download", "-json", f"k8s.io/api@{module}"],
         capture_output=True,
         text=True,
         cwd="/",
@@ -34,7 +33,9 @@ def main():
     )
     harness.check(done.returncode == 0, "failed to download k8s.io/api: " + (done.stdout + done.stderr)[-500:])
     files = pathlib.Path(json.loads(done.stdout)["Dir"]) / "testdata" / "HEAD"
-    return subprocess.run([str(TESTS), "[files]"], env=dict(os.environ, SKIFF_PROTOBUF_FILES=str(files))).returncode
+    print("Kubernetes", release, flush=True)
+    env = dict(os.environ, SKIFF_PROTOBUF_FILES=str(files), SKIFF_PROTOBUF_RELEASE=release)
+    return abs(subprocess.run([str(TESTS), "[files]"], env=env).returncode)
 
 
 if __name__ == "__main__":

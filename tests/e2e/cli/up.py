@@ -39,7 +39,8 @@ def answers(who, name):
 
 def two_clusters_side_by_side():
     check('"default" is ready' in local_cluster.up("up"), "no cluster")
-    check('"other" is ready' in local_cluster.up("up", "other", "--nodes", "2"), "no second cluster")
+    older = "--emulated-version", "1.34", "--feature-gates", "HostnameOverride=true"
+    check('"other" is ready' in local_cluster.up("up", "other", "--nodes", "2", *older), "no second cluster")
     check(local_cluster.kubectl("config", "current-context").strip() == "skiff-other", "another context is current")
     check(len(local_cluster.kubectl("get", "nodes", "-o", "name").split()) == 2, "not two nodes")
     for context in ("skiff", "skiff-other"):
@@ -50,6 +51,15 @@ def two_clusters_side_by_side():
             answers(local_cluster, name) in local_cluster.ready_pods(context),
             f"{name} is answered for by another cluster",
         )
+
+
+def each_has_its_version_and_gates():
+    for context, version in ("skiff", harness.KUBERNETES), ("skiff-other", "1.34"):
+        nodes = local_cluster.kubectl("--context", context, "get", "nodes", "--no-headers").splitlines()
+        check(all(f" v{version}." in node for node in nodes), nodes)
+    overrides = json.dumps({"spec": {"hostnameOverride": "h"}})
+    pod = local_cluster.kubectl("run", "p", "--image=i", "--overrides", overrides, "--dry-run=server", "-o", "json")
+    check('"hostnameOverride": "h"' in pod, "the gate is off")
 
 
 def nodes_report_their_own_usage(who=local_cluster):
@@ -401,6 +411,7 @@ def readable(user):
 
 STEPS = [
     two_clusters_side_by_side,
+    each_has_its_version_and_gates,
     nodes_report_their_own_usage,
     moved_ports_are_shown,
     reports_can_be_json,

@@ -259,6 +259,13 @@ def claims_say_whether_they_are_used_and_wait_for_their_driver():
     wait_for("an unused claim again", lambda: unused() == "True")
 
 
+def more_sysctls_are_safe():
+    sysctls = [{"name": "net.ipv4.tcp_notsent_lowat", "value": "4096"}]
+    create(busybox_pod("tuned", securityContext={"sysctls": sysctls}))
+    command = "exec", "tuned", "--", "cat", "/proc/sys/net/ipv4/tcp_notsent_lowat"
+    wait_for("the sysctl", lambda: cluster.kubectl(*command, ok=False).stdout == "4096\n", 60)
+
+
 STEPS = [
     start_server,
     trust_bundles_are_mounted_and_updated,
@@ -268,5 +275,6 @@ STEPS = [
     device_taint_rules_keep_pods_away_and_evict_them,
     migrations_need_no_crd,
     claims_say_whether_they_are_used_and_wait_for_their_driver,
+    more_sysctls_are_safe,
 ]
 sys.exit(harness.run_steps("release_1_37", STEPS, cluster))

@@ -9,6 +9,7 @@
 
 #include "serializer/protobuf.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/api/emulation.hpp"
 #include "support/api_objects.hpp"
 
 namespace skiff::apiserver {
@@ -90,22 +91,6 @@ class Filler {
   std::int64_t count_ = 0;
 };
 
-// Fields behind feature gates that v1.36 has switched off: an API server drops them.
-bool is_gated_off(std::string_view unknown) {
-  static constexpr std::string_view kFields[] = {"schedulingGroup",
-                                                 "nodeAllocatableResourceClaimStatuses",
-                                                 "nodeAllocatableResourceMappings",
-                                                 "ints",
-                                                 "bools",
-                                                 "strings",
-                                                 "versions",
-                                                 "preventPodSchedulingIfMissing",
-                                                 "shardInfo"};
-  const std::string_view name = unknown.substr(unknown.rfind('.') + 1);
-  return std::any_of(std::begin(kFields), std::end(kFields),
-                     [&](std::string_view f) { return name == std::string(f) + '"'; });
-}
-
 std::string read(const std::filesystem::path& path) {
   std::ifstream file(path, std::ios::binary);
   return {std::istreambuf_iterator<char>(file), {}};
@@ -136,10 +121,12 @@ TEST_CASE("fully populated objects round-trip through protobuf") {
 }
 
 // tests/e2e/apimachinery/protobuf_files.py names a directory in which k8s.io/api keeps each of its
-// kinds twice: KIND.json and KIND.pb.
+// kinds twice: KIND.json and KIND.pb. It runs this test alone, once for each release.
 TEST_CASE("protobuf encoding matches Kubernetes' libraries", "[.files]") {
   const char* directory = std::getenv("SKIFF_PROTOBUF_FILES");
-  REQUIRE(directory != nullptr);
+  const char* release = std::getenv("SKIFF_PROTOBUF_RELEASE");
+  REQUIRE((directory != nullptr && release != nullptr));
+  REQUIRE(api::emulate({.release = api::parse_release(release).value()}).has_value());
   int files = 0;
   for (const auto& entry : std::filesystem::directory_iterator(directory)) {
     if (entry.path().extension() != ".pb") continue;
@@ -153,7 +140,6 @@ TEST_CASE("protobuf encoding matches Kubernetes' libraries", "[.files]") {
     INFO(entry.path().filename().string());
     std::vector<std::string> unknown;
     REQUIRE(api::decode(*type, expected, &unknown).has_value());
-    std::erase_if(unknown, is_gated_off);
     CHECK(unknown == std::vector<std::string>());
     auto doc = protobuf::parse_body(read(entry.path()));
     INFO((doc ? "" : doc.error().message));

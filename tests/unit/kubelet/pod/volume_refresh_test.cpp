@@ -1,4 +1,6 @@
+#include "skiff/api/views/certificates.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/client/resource.hpp"
 #include "unit/kubelet/pod/worker_fixture.hpp"
 
 using namespace skiff;
@@ -106,6 +108,60 @@ TEST_CASE("a token is renewed once after a suspend or a clock step") {
     CHECK(node.token_age() > 100s);
     CHECK(node.token_age() < 130s);
   }
+}
+
+TEST_CASE("a pod certificate is renewed with a new key, and kept until the signer answers") {
+  Node node("{serviceAccountName: sa, containers: [{name: a, " + kDemo + R"(}], volumes: [{name: v,
+      projected: {sources: [{podCertificate: {signerName: a.io/s, keyType: ED25519, keyPath: key,
+                                              certificateChainPath: chain}}]}}]})");
+  for (const client::Ref& ref : {client::resources::kServiceAccounts.at("default", "sa"),
+                                 client::resources::kNodes.at("", "n1")}) {
+    REQUIRE(node.api.create_now(ref, yaml("{metadata: {name: " + ref.name + "}}")).has_value());
+  }
+  const auto requests = client::ref_of<api::certificatesv1::PodCertificateRequest>();
+  const auto read = [&](const std::string& name) {
+    return files::read(node.options.memory_dir + "/pods/u1/volumes/kubernetes.io~projected/v/" +
+                       name)
+        .value();
+  };
+  // Gives the unanswered requests a condition, waits for the next poll and returns their number.
+  const auto answer = [&](const std::string& type, const std::string& chain) {
+    int count = 0;
+    for (const api::ObjectPtr& request : node.api.all(requests)) {
+      if (!(*request)["status"]["conditions"].empty()) continue;
+      Value doc = request->root();
+      doc.set("status", yaml("{conditions: [{type: " + type + ", status: 'True'}]}"));
+      doc.member("status").set("certificateChain", chain);
+      doc.member("status").set("beginRefreshAt", format_time(node.loop.clock.wall() + 1h));
+      client::Ref status = requests.at("default", request->name());
+      status.subresource = "status";
+      REQUIRE(node.api.update_now(status, std::move(doc)).has_value());
+      ++count;
+    }
+    node.loop.run(1min);
+    return count;
+  };
+  node.start();
+  node.loop.run(1s);
+  REQUIRE(answer("Issued", "first") == 1);
+  const std::string first_key = read("key");
+  node.loop.run(58min);
+  CHECK(node.api.all(requests).size() == 1);
+
+  node.loop.run(3min);
+  CHECK(answer("Denied", "") == 1);
+  CHECK(answer("Issued", "too early") == 0);
+  node.loop.run(8min);
+  CHECK(read("chain") == "first");
+  CHECK(read("key") == first_key);
+  CHECK(answer("Issued", "second") == 1);
+  CHECK(read("chain") == "second");
+  CHECK(read("key") != first_key);
+
+  node.loop.clock.jump_wall(2h);  // a suspend
+  node.loop.run(2min);
+  CHECK(answer("Issued", "third") == 1);
+  CHECK(read("chain") == "third");
 }
 
 TEST_CASE("a sync loop cannot spin") {
