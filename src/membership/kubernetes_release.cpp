@@ -195,4 +195,12 @@ Task<Result<void>> select_release(Env env, store::Store* store,
   co_return apply_emulation(target);
 }
 
+store::ItemPtr release_item(Release release, store::Revision revision) {
+  auto item = std::make_shared<store::Item>();
+  item->key = kReleaseKey;
+  item->value = release.text();
+  item->created = item->modified = revision;
+  return item;
+}
+
 }  // namespace skiff::membership

@@ -37,6 +37,7 @@ constexpr std::string_view kDataEntries[] = {
     "host-changes",
     "images",
     "images.lock",
+    "importing",
     "ipv6-only",
     "kubeconfig",
     "kubelet",
@@ -194,6 +195,11 @@ Result<void> remove_data_entry(const std::string& path) {
 }  // namespace
 
 Result<void> claim_data_dir(const std::string& data_dir) {
+  if (::access((data_dir + "/importing").c_str(), F_OK) == 0) {
+    return Error{Code::conflict, "the import into " + data_dir +
+                                     " is not complete; run skiff migrate again, or skiff "
+                                     "uninstall to delete it"};
+  }
   if (read_ownership(data_dir)) return make_data_dir(data_dir);
   SKIFF_CHECK(check_no_foreign_files(data_dir));
   Ownership ownership;

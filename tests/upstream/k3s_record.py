@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """Records the datastores that e2e.migrate imports, in tests/e2e/lib/k3s_recordings.
 
-usage: k3s_record.py DIR    DIR holds kube-apiserver, kube-controller-manager, etcd, etcdctl and kine
+usage: k3s_record.py DIR [kine|etcd|beta]    DIR holds kube-apiserver, kube-controller-manager, etcd, etcdctl and kine
 
 kube-apiserver writes through kine, and then through etcd, with k3s' settings. The objects of k3s' own controllers are
-written here, with the annotations and finalizers that those use."""
+written here, with the annotations and finalizers that those use. The recording `beta` has kinds that are stored in beta
+versions, and needs Kubernetes 1.33."""
 import json
 import pathlib
 import subprocess
@@ -17,7 +18,7 @@ import k3s_data  # noqa: E402
 from harness import Cluster, wait_for  # noqa: E402
 from k3s_data import AGENT, AGENT_VOLUME, LOST_VOLUME, SERVER, SERVER_VOLUME  # noqa: E402
 from postgres_image import DATABASE  # noqa: E402
-from x509 import openssl  # noqa: E402
+from x509 import NEW_KEY, openssl  # noqa: E402
 
 ISSUER = "https://kubernetes.default.svc.cluster.local"
 SERVER_ARGS = (
@@ -100,6 +101,7 @@ spec:
   - {name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}
   - {name: v2, served: false, storage: false, schema: {openAPIV3Schema: {type: object, description: another}}}
 """
+BETA_FLAGS = ["--runtime-config=api/beta=true", "--feature-gates=ClusterTrustBundle=true,VolumeAttributesClass=true"]
 
 
 def make(api_version, kind, name, namespace=None, metadata=(), **rest):
@@ -132,14 +134,14 @@ def open_crd(plural, kind, group):
     return make("apiextensions.k8s.io/v1", "CustomResourceDefinition", f"{plural}.{group}", spec=spec)
 
 
-def node(name, number, arguments):
+def node(name, number, arguments, version="v1.34.1+k3s1"):
     metadata = {
         "labels": {"kubernetes.io/hostname": name, "kubernetes.io/os": "linux"},
         "annotations": {"k3s.io/node-args": json.dumps(arguments.split()), "k3s.io/node-env": '{"K3S_DATA_DIR":"/x"}'},
         "finalizers": ["wrangler.cattle.io/node"],
     }
     spec = {"podCIDR": f"10.42.{number}.0/24", "providerID": f"k3s://{name}"}
-    return make("v1", "Node", name, None, metadata, spec=spec, status={"nodeInfo": {"kubeletVersion": "v1.34.1+k3s1"}})
+    return make("v1", "Node", name, None, metadata, spec=spec, status={"nodeInfo": {"kubeletVersion": version}})
 
 
 def volume(name, claim, host, path=None):
@@ -203,7 +205,7 @@ class Upstream(Cluster):
     def spawn(self, program, *flags):
         self.processes.append(subprocess.Popen([self.programs / program, *flags], stdout=self.log, stderr=self.log))
 
-    def start(self):
+    def start(self, *flags):
         data, key = self.data, self.data / "service.key"
         key.write_text(openssl("genrsa", "-traditional", "2048"))
         (data / "tokens.csv").write_text("admin,admin,1,system:masters\n")
@@ -221,6 +223,7 @@ class Upstream(Cluster):
             f"--encryption-provider-config={data}/encryption.json",
             f"--token-auth-file={data}/tokens.csv",
             f"--cert-dir={data}",
+            *flags,
         )
         self.kubectl("config", "set-cluster", "c", "--server=https://127.0.0.1:6443", "--insecure-skip-tls-verify")
         self.kubectl("config", "set-credentials", "c", "--token=admin")
@@ -277,6 +280,20 @@ def populate(cluster, with_middleware):
     wait_for("the view role", lambda: cluster.json("get", "clusterrole", "view")["rules"], 120, 1)
 
 
+def populate_beta(cluster):
+    """Kubernetes 1.37 still stores ClusterTrustBundles as 1.33 does, and the others stay until they are changed."""
+    subject = ["-subj", "/CN=ca", "-keyout", "/dev/null"]
+    bundle = {"trustBundle": openssl("req", "-x509", *NEW_KEY, *subject)}
+    objects = [
+        node(SERVER, 0, "server", "v1.37.0+k3s1"),
+        service("web", "default"),
+        make("networking.k8s.io/v1", "ServiceCIDR", "more", spec={"cidrs": ["10.79.0.0/24"]}),
+        make("certificates.k8s.io/v1beta1", "ClusterTrustBundle", "own", spec=bundle),
+        make("storage.k8s.io/v1beta1", "VolumeAttributesClass", "fast", driverName="disk", parameters={"iops": "9"}),
+    ]
+    cluster.kubectl("create", "-f", "-", stdin="\n".join(map(json.dumps, objects)))
+
+
 def add_webhook_crd(cluster):
     """It has no objects, because nothing converts them."""
     crd = open_crd("things", "Thing", "example.com")
@@ -285,7 +302,7 @@ def add_webhook_crd(cluster):
     cluster.apply(crd)
 
 
-def answers(cluster):
+def answers(cluster, with_tokens):
     """Every object, by the path of its list."""
 
     def get(path):
@@ -297,9 +314,11 @@ def answers(cluster):
         for resource in get(prefix)["resources"]:
             if "watch" in resource["verbs"] and resource["name"] != "events":
                 objects[f"{prefix}/{resource['name']}"] = get(f"{prefix}/{resource['name']}")["items"]
+    key = openssl("rsa", "-in", cluster.data / "service.key", "-pubout")
+    if not with_tokens:
+        return {"objects": objects, "key": key}
     legacy = cluster.kubectl("get", "secret", "robot-token", "-o", "go-template={{.data.token|base64decode}}").stdout
     bound = cluster.kubectl("create", "token", "robot", "--duration=876000h").stdout
-    key = openssl("rsa", "-in", cluster.data / "service.key", "-pubout")
     return {"objects": objects, "tokens": [legacy, bound], "key": key}
 
 
@@ -312,13 +331,17 @@ def record(programs, name):
             cluster.spawn("kine", f"--endpoint=sqlite://{out}/state.db?_journal=WAL", "--listen-address=127.0.0.1:2379")
         else:
             cluster.spawn("etcd", f"--data-dir={cluster.data}/etcd")
-        cluster.start()
-        populate(cluster, with_middleware=name == "etcd")
+        if name == "beta":
+            cluster.start(*BETA_FLAGS)
+            populate_beta(cluster)
+        else:
+            cluster.start()
+            populate(cluster, with_middleware=name == "etcd")
         controllers = cluster.processes.pop()
         controllers.kill()
         controllers.wait()
-        (out / "answers.json").write_text(json.dumps(answers(cluster)))
-        if name == "etcd":
+        (out / "answers.json").write_text(json.dumps(answers(cluster, with_tokens=name != "beta")))
+        if name != "kine":
             subprocess.run(
                 [programs / "etcdctl", "snapshot", "save", out / "snapshot"], check=True, capture_output=True
             )

@@ -2,6 +2,7 @@
 // a server starts with another --emulated-version. See docs/guides/kubernetes-versions.md.
 #pragma once
 
+#include "skiff/api/version.hpp"
 #include "skiff/base/env.hpp"
 #include "skiff/process/options.hpp"
 #include "skiff/store/store.hpp"
@@ -18,5 +19,8 @@ Result<void> assume_release(const process::ServerOptions& options);
 // fails with conflict, lists what prevents it, and changes nothing.
 Task<Result<void>> select_release(Env env, store::Store* store,
                                   const process::ServerOptions* options);
+
+// The item that records a cluster's release, for code that fills a store without a server.
+store::ItemPtr release_item(api::Release release, store::Revision revision);
 
 }  // namespace skiff::membership

@@ -4,10 +4,12 @@
 #include <cstdio>
 #include <filesystem>
 
+#include "copies.hpp"
 #include "import.hpp"
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/cli/paths.hpp"
+#include "skiff/process/process.hpp"
 
 namespace skiff::migrate {
 namespace {
@@ -21,6 +23,11 @@ constexpr const char* kUsage =
 
 void print_report(const Plan& plan) {
   if (plan.has_cluster()) std::printf("Objects to import: %zu\n", plan.objects.size());
+  if (plan.has_cluster()) {
+    std::printf("Kubernetes version: %s in k3s, %s in skiff\n",
+                plan.k3s_release ? plan.k3s_release->text().c_str() : "unknown",
+                api::release().text().c_str());
+  }
   if (!plan.node_name.empty()) std::printf("This node: %s\n", plan.node_name.c_str());
   for (const Plan::Section& section : plan.report) {
     std::printf("\n%s:\n", section.heading.c_str());
@@ -57,16 +64,20 @@ Task<Result<void>> run_migration(Env env, Request request) {
   if (plan.unsupported > 0 && !request.skip_unsupported) {
     co_return invalid("some objects cannot be imported; set --skip-unsupported to leave them out");
   }
+  process::raise_file_limit();
   if (request.dry_run) {
-    std::printf("This was a dry run. Nothing was changed.\n");
+    SKIFF_CO_TRY(const std::uint64_t needed, check_space(k3s, plan, request.data_dir));
+    std::printf("The import needs %s of disk space. This was a dry run. Nothing was changed.\n",
+                format_mebibytes(needed).c_str());
     co_return Result<void>();
   }
+  const char* role = k3s.is_server() ? "" : " --agent";
   const bool has_settings = !plan.settings.values.empty();
   SKIFF_CO_CHECK(co_await import_plan(env, request, std::move(k3s), std::move(plan)));
   std::printf("Imported into %s.\n", request.data_dir.c_str());
   if (has_settings) std::printf("The settings are in %s.\n", settings_path(request).c_str());
-  std::printf("To start skiff, run: skiff install%s\n",
-              request.node_only ? " --agent --server URL --token TOKEN" : "");
+  std::printf("To start skiff, run: skiff install%s%s\n", role,
+              request.node_only ? " -- --server URL --token TOKEN" : "");
   co_return Result<void>();
 }
 

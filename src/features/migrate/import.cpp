@@ -4,68 +4,113 @@
 #include <sys/file.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <filesystem>
-#include <set>
 
-#include "add_ons.hpp"
+#include "copies.hpp"
 #include "skiff/backup/cluster_state.hpp"
 #include "skiff/backup/staging_directory.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
-#include "skiff/linux/tree_copy.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/linux/file_tree.hpp"
 #include "skiff/membership/encryption.hpp"
+#include "skiff/membership/kubernetes_release.hpp"
 #include "skiff/process/data_dir.hpp"
 #include "skiff/process/data_ownership.hpp"
-#include "skiff/process/process.hpp"
 
 namespace skiff::migrate {
 namespace {
 
 namespace fs = std::filesystem;
 
-// In the order in which they are moved into place: the database marks the import as complete.
-constexpr const char* kImportedEntries[] = {"storage", "preload",       "static",       "manifests",
-                                            "pki",     "state.db-mark", "state.db-wal", "state.db"};
+constexpr const char* kImportedEntries[] = {"node.json",     "storage",      "preload",
+                                            "static",        "manifests",    "pki",
+                                            "state.db-mark", "state.db-wal", "state.db"};
 
-using EntryFilter = std::function<bool(const std::string& relative_path)>;
+// This file exists until the import is complete, and claim_data_dir() fails meanwhile. It lists the
+// entries that the import may have moved into place.
+std::string marker_path(const std::string& data_dir) { return data_dir + "/importing"; }
 
-// Copies k3s' directory `name`, if it exists.
-Result<void> copy_directory(const K3sDirectory& k3s, const std::string& name, const std::string& to,
-                            const EntryFilter& wanted) {
-  if (!k3s.has(name)) return {};
+bool entry_exists(const std::string& path) {
   std::error_code ec;
-  const std::string from = fs::canonical(k3s.path() + "/" + name, ec).string();
-  if (ec) return errno_error(ec.value(), "failed to resolve " + k3s.path() + "/" + name);
-  return sys::copy_tree(from, to, [&](const sys::TreeEntry& entry) -> Result<sys::Transfer> {
-    return wanted(entry.path) ? sys::Transfer::copy : sys::Transfer::skip;
-  });
+  return fs::exists(fs::symlink_status(path, ec));
 }
 
-Result<void> stage_volumes(const K3sDirectory& k3s, const Plan& plan, const std::string& stage) {
-  std::set<std::string> entries;
-  for (const auto& [volume, entry] : plan.volumes) entries.insert(entry);
-  const std::string storage = stage + "/storage/";
-  SKIFF_CHECK(copy_directory(k3s, "storage", storage, [&](const std::string& path) {
-    return entries.contains(path.substr(0, path.find('/')));
-  }));
-  for (const auto& [volume, entry] : plan.volumes) {
-    SKIFF_CHECK(files::rename_durably(storage + entry, storage + volume));
+std::vector<std::string> unfinished_entries(const std::string& data_dir) {
+  const Result<std::string> marker = files::read(marker_path(data_dir));
+  std::vector<std::string> out;
+  for (const char* name : kImportedEntries) {
+    if (marker && std::ranges::count(split(*marker, '\n'), name) != 0) out.emplace_back(name);
   }
-  return {};
+  return out;
 }
+
+// The data directory during an import. The destructor removes an import that is not complete.
+class Destination {
+ public:
+  explicit Destination(std::string data_dir) : data_dir_(std::move(data_dir)) {}
+  Destination(const Destination&) = delete;
+  Destination& operator=(const Destination&) = delete;
+  ~Destination() {
+    if (!unfinished_ || !remove_entries() || !remove_marker()) return;
+    const Result<process::DataEntries> left = process::list_data(data_dir_);
+    const bool has_only_owner_record = left && left->own.size() == 1;
+    if (has_only_owner_record) std::ignore = process::remove_data(data_dir_);
+  }
+
+  // Discards what an interrupted import has left.
+  Result<void> begin() {
+    if (!entry_exists(marker_path(data_dir_))) SKIFF_CHECK(process::claim_data_dir(data_dir_));
+    lock_.reset(::open(data_dir_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    if (!lock_ || ::flock(lock_.get(), LOCK_EX | LOCK_NB) != 0) {
+      return errno_error(errno, "failed to lock " + data_dir_);
+    }
+    unfinished_ = true;
+    SKIFF_CHECK(remove_entries());
+    return files::write_private(marker_path(data_dir_), "");
+  }
+
+  Result<void> flush() const {
+    if (::syncfs(lock_.get()) == 0) return {};
+    return errno_error(errno, "failed to flush the copies");
+  }
+
+  // The data directory must have none of the imported entries.
+  Result<void> move_from(const std::string& stage) const {
+    std::vector<std::string> names(std::begin(kImportedEntries), std::end(kImportedEntries));
+    std::erase_if(names, [&](const auto& name) { return !entry_exists(stage + "/" + name); });
+    SKIFF_CHECK(files::write_private(marker_path(data_dir_), join(names, "\n")));
+    for (const std::string& name : names) {
+      SKIFF_CHECK(files::rename_durably(stage + "/" + name, data_dir_ + "/" + name));
+    }
+    return {};
+  }
+
+  Result<void> complete() {
+    unfinished_ = false;
+    return remove_marker();
+  }
+
+ private:
+  Result<void> remove_entries() const {
+    for (const std::string& name : unfinished_entries(data_dir_)) {
+      SKIFF_CHECK(sys::remove_tree(data_dir_ + "/" + name));
+    }
+    return files::sync_parent_directory(marker_path(data_dir_));
+  }
+  Result<void> remove_marker() const {
+    SKIFF_CHECK(sys::remove_tree(marker_path(data_dir_)));
+    return files::sync_parent_directory(marker_path(data_dir_));
+  }
+
+  std::string data_dir_;
+  UniqueFd lock_;
+  bool unfinished_ = false;
+};
 
 Result<void> stage_files(const K3sDirectory& k3s, const Plan& plan, const std::string& stage) {
-  SKIFF_CHECK(stage_volumes(k3s, plan, stage));
-  // A .txt file lists images to pull, and hidden files are k3s' own.
-  SKIFF_CHECK(copy_directory(k3s, "agent/images", stage + "/preload", [](const std::string& path) {
-    return !path.starts_with('.') && !path.ends_with(".txt");
-  }));
-  if (!plan.has_cluster()) return {};
-  SKIFF_CHECK(copy_directory(k3s, "server/manifests", stage + "/manifests",
-                             [](const std::string& path) { return !is_packaged_file(path); }));
-  SKIFF_CHECK(copy_directory(k3s, "server/static", stage + "/static", [](const std::string& path) {
-    return !is_packaged_file(fs::path(path).filename().string());
-  }));
+  SKIFF_CHECK(copy_files(k3s, plan, stage));
   for (const auto& [name, content] : plan.keys) {
     SKIFF_CHECK(files::write_private(stage + "/pki/" + name, content));
   }
@@ -82,6 +127,8 @@ Task<Result<void>> stage_database(Env env, Plan* plan, std::string stage) {
   // A snapshot may be older than what clients have seen.
   std::vector<store::Record> records =
       to_records(std::move(plan->objects), plan->revision + backup::kRevisionBump);
+  const store::Revision last = records.back().item->modified;
+  records.emplace_back().item = membership::release_item(api::release(), last + 1);
   co_return co_await backup::build_database(env, std::move(sqlite), std::move(records), 0);
 }
 
@@ -93,29 +140,18 @@ Result<void> write_settings(const Request& request, const Settings& settings) {
                               "# Written by skiff migrate.\n" + api::to_yaml(document));
 }
 
-Result<void> move_into_place(const std::string& stage, const std::string& data_dir,
-                             const process::NodeRecord& record) {
-  SKIFF_CHECK(record.write(data_dir));
-  for (const std::string name : kImportedEntries) {
-    if (::access((stage + "/" + name).c_str(), F_OK) != 0) continue;
-    SKIFF_CHECK(files::rename_durably(stage + "/" + name, data_dir + "/" + name));
-  }
-  return {};
-}
-
 }  // namespace
 
 std::string settings_path(const Request& request) { return request.config + ".d/10-k3s.yaml"; }
 
 Result<void> check_destination(const Request& request) {
-  const auto exists = [](const std::string& path) {
-    std::error_code ec;
-    return fs::exists(fs::symlink_status(path, ec));
-  };
+  const std::vector<std::string> unfinished = unfinished_entries(request.data_dir);
   std::vector<std::string> names(std::begin(kImportedEntries), std::end(kImportedEntries));
-  names.insert(names.end(), {"node.json", "raft"});
+  names.emplace_back("raft");
   for (const std::string& name : names) {
-    if (!exists(request.data_dir + "/" + name)) continue;
+    if (!entry_exists(request.data_dir + "/" + name) || std::ranges::count(unfinished, name) != 0) {
+      continue;
+    }
     return Error{Code::already_exists,
                  request.data_dir + "/" + name +
                      " exists; run skiff uninstall to delete that data, or set another --data-dir"};
@@ -124,29 +160,29 @@ Result<void> check_destination(const Request& request) {
 }
 
 Task<Result<void>> import_plan(Env env, Request request, K3sDirectory k3s, Plan plan) {
-  process::raise_file_limit();
-  SKIFF_CO_CHECK(process::claim_data_dir(request.data_dir));
-  const UniqueFd directory(::open(request.data_dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-  if (!directory || ::flock(directory.get(), LOCK_EX | LOCK_NB) != 0) {
-    co_return errno_error(errno, "failed to lock " + request.data_dir);
-  }
+  Destination destination(request.data_dir);
+  SKIFF_CO_CHECK(destination.begin());
   backup::StagingDirectory stage(request.data_dir);
   SKIFF_CO_CHECK(stage.make());
+  // Only now is the space of an interrupted import free again.
+  SKIFF_CO_CHECK(check_space(k3s, plan, request.data_dir));
   SKIFF_CO_CHECK(stage_files(k3s, plan, stage.path()));
   const process::NodeRecord record{plan.node_name, plan.has_cluster() ? "sqlite" : ""};
   if (plan.has_cluster()) {
     std::string staged = stage.path();
     SKIFF_CO_CHECK(co_await stage_database(env, &plan, std::move(staged)));
   }
-  if (::syncfs(directory.get()) != 0) co_return errno_error(errno, "failed to flush the copies");
+  SKIFF_CO_CHECK(record.write(stage.path()));
+  SKIFF_CO_CHECK(destination.flush());
   // Copying can take long.
   if (const std::string user = k3s.find_user(); !user.empty()) {
     co_return Error{Code::conflict,
                     "process " + user + " began to use " + k3s.path() + " meanwhile"};
   }
   SKIFF_CO_CHECK(check_destination(request));
+  SKIFF_CO_CHECK(destination.move_from(stage.path()));
   SKIFF_CO_CHECK(write_settings(request, plan.settings));
-  co_return move_into_place(stage.path(), request.data_dir, record);
+  co_return destination.complete();
 }
 
 }  // namespace skiff::migrate

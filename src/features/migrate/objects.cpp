@@ -16,8 +16,8 @@ using api::Value;
 using Crd = api::apiextensionsv1::CustomResourceDefinition;
 
 bool is_left_out(std::string_view key) {
-  constexpr std::string_view kNames[] = {"events", "health", "masterleases", "peerserverleases",
-                                         "ranges"};
+  constexpr std::string_view kNames[] = {
+      "events", "health", "masterleases", "peerserverleases", "podcertificaterequests", "ranges"};
   key.remove_prefix(kRegistryPrefix.size());
   return std::ranges::count(kNames, next_token(key, '/')) != 0;
 }
@@ -60,8 +60,56 @@ void convert_stored_crd(Value& spec) {
   }
 }
 
+// kube-apiserver stores a kind in its beta version for a release after it has become stable, and
+// an object stays in that version until it is changed. These have the protobuf messages of v1.
+struct BetaKinds {
+  std::string_view api_version;
+  std::string_view kinds;
+};
+constexpr BetaKinds kSameAsStable[] = {
+    {"admissionregistration.k8s.io/v1beta1",
+     "MutatingAdmissionPolicy MutatingAdmissionPolicyBinding ValidatingAdmissionPolicy "
+     "ValidatingAdmissionPolicyBinding"},
+    {"batch/v1beta1", "CronJob"},
+    {"certificates.k8s.io/v1beta1", "ClusterTrustBundle"},
+    {"flowcontrol.apiserver.k8s.io/v1beta1", "FlowSchema PriorityLevelConfiguration"},
+    {"flowcontrol.apiserver.k8s.io/v1beta2", "FlowSchema PriorityLevelConfiguration"},
+    {"flowcontrol.apiserver.k8s.io/v1beta3", "FlowSchema PriorityLevelConfiguration"},
+    {"networking.k8s.io/v1beta1", "IPAddress ServiceCIDR"},
+    {"resource.k8s.io/v1beta2",
+     "DeviceClass DeviceTaintRule ResourceClaim ResourceClaimTemplate ResourceSlice"},
+    {"storage.k8s.io/v1beta1", "CSIDriver CSINode CSIStorageCapacity VolumeAttributesClass"},
+    {"storagemigration.k8s.io/v1beta1", "StorageVersionMigration"},
+};
+
+// The magic number and the type with which a stored object begins. Each length fits in one byte.
+std::string protobuf_prefix(std::string_view api_version, std::string_view kind) {
+  const auto field = [](char tag, std::string_view content) {
+    return std::string{tag, static_cast<char>(content.size())} + std::string(content);
+  };
+  return std::string("k8s\0", 4) + field(0x0a, field(0x0a, api_version) + field(0x12, kind));
+}
+
+std::string stable_version(std::string_view api_version) {
+  return std::string(api_version.substr(0, api_version.find('/'))) + "/v1";
+}
+
+Result<Value> parse_protobuf(std::string_view value) {
+  Result<Value> parsed = apiserver::protobuf::parse_body(value);
+  if (parsed) return parsed;
+  for (const auto& [version, kinds] : kSameAsStable) {
+    for (const std::string_view kind : split(kinds, ' ')) {
+      const std::string prefix = protobuf_prefix(version, kind);
+      if (!value.starts_with(prefix)) continue;
+      return apiserver::protobuf::parse_body(protobuf_prefix(stable_version(version), kind) +
+                                             std::string(value.substr(prefix.size())));
+    }
+  }
+  return parsed;
+}
+
 Result<Value> parse_stored(std::string_view value) {
-  if (!value.starts_with('{')) return apiserver::protobuf::parse_body(value);
+  if (!value.starts_with('{')) return parse_protobuf(value);
   SKIFF_TRY(Value document, api::parse_json(value, {.max_bytes = SIZE_MAX}));
   const std::string version = api::metav1::PartialObjectMetadata(document).api_version();
   const bool is_crd = version == "apiextensions.k8s.io/v1beta1";
@@ -69,7 +117,7 @@ Result<Value> parse_stored(std::string_view value) {
   // The two versions of APIService have the same fields.
   if (is_crd || version == "apiregistration.k8s.io/v1beta1") {
     api::edit<api::metav1::PartialObjectMetadata>(document).set_api_version(
-        version.substr(0, version.find('/')) + "/v1");
+        stable_version(version));
   }
   return document;
 }

@@ -6,8 +6,9 @@
 #include <filesystem>
 
 #include "add_ons.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/emulation.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/api/version.hpp"
 #include "skiff/api/views/networking.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/paths.hpp"
@@ -59,16 +60,30 @@ std::vector<corev1::Node> nodes_of(const std::vector<Object>& objects) {
   return out;
 }
 
-// Protobuf does not name fields, so those of a later release would be dropped unnoticed.
-Result<void> check_release(const std::vector<corev1::Node>& nodes) {
-  for (const corev1::Node node : nodes) {
-    const std::string& version = node.status().node_info().kubelet_version();  // v1.34.1+k3s1
-    const std::vector<std::string_view> parts = split(version, '.');
-    if (parts.size() < 2 || parse_integer(parts[1]) <= api::release().minor) continue;
-    return bad_request("node " + node.name() + " runs Kubernetes " + version +
-                       "; clusters newer than " + api::release().text() + " cannot be imported");
+// The release of the newest kubelet, if there is one.
+Result<std::optional<api::Release>> find_release(const Datastore& datastore,
+                                                 const Decryption& decryption) {
+  const std::string prefix = std::string(kRegistryPrefix) + "minions/";
+  Datastore nodes;
+  for (const auto& [key, value] : datastore.values) {
+    if (key.starts_with(prefix)) nodes.values.emplace(key, value);
   }
-  return {};
+  SKIFF_TRY(const DecodedObjects decoded, decode_objects(std::move(nodes), decryption));
+  std::optional<api::Release> newest;
+  for (const corev1::Node node : nodes_of(decoded.objects)) {
+    const auto release = api::release_of(node.status().node_info().kubelet_version());
+    if (release && (!newest || *release > *newest)) newest = *release;
+  }
+  return newest;
+}
+
+// Protobuf does not name fields, so those of a later release would be dropped unnoticed.
+Result<void> emulate_at_least(api::Release release) {
+  if (release > api::kNewestRelease) {
+    return bad_request("k3s runs Kubernetes " + release.text() + "; clusters newer than " +
+                       api::kNewestRelease.text() + " cannot be imported");
+  }
+  return api::emulate({std::max(release, api::kDefaultRelease)});
 }
 
 // Returns a view of null if this server runs no kubelet.
@@ -91,7 +106,6 @@ void add_node_settings(const Request& request, Settings& settings) {
 
 Result<void> plan_nodes(Plan& plan) {
   const std::vector<corev1::Node> nodes = nodes_of(plan.objects);
-  SKIFF_CHECK(check_release(nodes));
   SKIFF_TRY(const corev1::Node own, find_own_node(nodes, plan.node_name));
   plan.settings = translate_flags(k3s_flags_of(own));
   if (!own.annotations().contains("k3s.io/node-args")) {
@@ -99,15 +113,31 @@ Result<void> plan_nodes(Plan& plan) {
   }
   // k3s always tunnels by default, so the network may drop pod traffic that is routed directly.
   if (nodes.size() > 1) plan.settings.values.emplace("pod-network", "vxlan");
+  return {};
+}
+
+// "NAME (server), with FLAGS". A server repeats what the import has decided for the whole cluster.
+std::string describe_other_node(corev1::Node node, const Settings& cluster) {
+  Settings settings = translate_flags(k3s_flags_of(node));
+  const bool is_server = runs_k3s_server(node);
+  for (const char* name : {"disable", "pod-network", "service-cidr"}) {
+    const auto value = cluster.values.find(name);
+    if (is_server && value != cluster.values.end()) settings.values[name] = value->second;
+  }
+  const std::string flags = join(settings.to_flags(), " ");
+  return node.name() + (is_server ? " (server)" : "") + (flags.empty() ? "" : ", with " + flags);
+}
+
+void plan_other_nodes(Plan& plan) {
   std::vector<std::string> others;
-  for (const corev1::Node node : nodes) {
-    if (node.name() == plan.node_name) continue;
-    const std::string flags = join(translate_flags(k3s_flags_of(node)).to_flags(), " ");
-    others.push_back(node.name() + (flags.empty() ? "" : ", with " + flags));
+  for (Object& object : plan.objects) {
+    if (!object.is<corev1::Node>() || object.view().name() == plan.node_name) continue;
+    others.push_back(describe_other_node(corev1::Node(object.document), plan.settings));
+    // A machine may take the name of a Node only if no kubelet has reported for it.
+    api::edit<corev1::Node>(object.document).status().node_info().set_kubelet_version("");
   }
   add_section(plan, "Other nodes. On each, run skiff migrate --node-only, and join it",
               std::move(others));
-  return {};
 }
 
 // The ranges are also known if the flags are not.
@@ -168,12 +198,15 @@ Result<void> plan_cluster(const Request& request, const K3sDirectory& k3s, Write
   SKIFF_TRY(const std::string path, datastore_path(request, k3s));
   SKIFF_TRY(Datastore datastore, read_datastore(path, writer));
   plan.revision = datastore.revision;
+  SKIFF_TRY(plan.k3s_release, find_release(datastore, decryption));
+  if (plan.k3s_release) SKIFF_CHECK(emulate_at_least(*plan.k3s_release));
   SKIFF_TRY(DecodedObjects decoded, decode_objects(std::move(datastore), decryption));
   plan.objects = std::move(decoded.objects);
   plan.unsupported = decoded.unsupported.size();
   SKIFF_CHECK(plan_nodes(plan));
   add_service_ranges(plan);
   plan_add_ons(request, plan);
+  plan_other_nodes(plan);
   add_section(plan, "Objects that cannot be imported", std::move(decoded.unsupported));
   return {};
 }

@@ -2,12 +2,14 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "k3s_directory.hpp"
 #include "objects.hpp"
 #include "settings.hpp"
+#include "skiff/api/version.hpp"
 
 namespace skiff::migrate {
 
@@ -37,13 +39,14 @@ struct Plan {
   // These are empty for a node that will join the cluster.
   std::vector<Object> objects;
   store::Revision revision = 0;
+  std::optional<api::Release> k3s_release;
   std::map<std::string, std::string> keys;  // files of the pki directory, by name
   std::size_t unsupported = 0;              // objects that cannot be imported
 
   bool has_cluster() const { return !objects.empty(); }
 };
 
-// Blocks.
+// Makes this process emulate the Kubernetes release that the imported cluster will have. Blocks.
 Result<Plan> make_plan(const Request& request, const K3sDirectory& k3s, Writer writer);
 
 }  // namespace skiff::migrate

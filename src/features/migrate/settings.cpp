@@ -130,6 +130,11 @@ K3sFlags k3s_flags_of(api::corev1::Node node) {
   return out;
 }
 
+bool runs_k3s_server(api::corev1::Node node) {
+  const auto arguments = api::parse_json(node.annotations()["k3s.io/node-args"]);
+  return arguments && (*arguments)[std::size_t{0}].as_string() == "server";
+}
+
 std::string last_value(const K3sFlags& flags, const std::string& name) {
   const auto [first, end] = flags.equal_range(name);
   return first == end ? "" : std::prev(end)->second;

@@ -14,6 +14,7 @@ namespace skiff::migrate {
 using K3sFlags = std::multimap<std::string, std::string>;
 
 K3sFlags k3s_flags_of(api::corev1::Node node);
+bool runs_k3s_server(api::corev1::Node node);
 // The value that counts if the flag was given several times; "" if it was not given.
 std::string last_value(const K3sFlags& flags, const std::string& name);
 

@@ -2,6 +2,7 @@
 """`skiff migrate` imports what kube-apiserver has written through kine and through etcd: nothing is lost, credentials stay
 valid, the source is not changed, and damaged input is refused."""
 import hashlib
+import itertools
 import json
 import os
 import pathlib
@@ -106,6 +107,7 @@ def a_dry_run_lists_the_differences():
     }.items():
         text = "".join(part for title, part in sections.items() if title.startswith(heading))
         check(all(line in text for line in lines), f"{heading}: {report}")
+    check(f"1.34 in k3s, {harness.KUBERNETES} in skiff" in report, report)
     check(not list(work.glob("scratch*")), "the dry run wrote something")
 
 
@@ -122,6 +124,8 @@ def comparable(item, kind):
         holder.pop(field, None)
     if kind in ("nodes", "services", "persistentvolumes"):
         metadata.pop("finalizers", None)
+    if kind == "nodes" and metadata["name"] != SERVER:  # so that the machine can join
+        item["status"]["nodeInfo"].pop("kubeletVersion", None)
     if item.get("type") == "kubernetes.io/service-account-token":  # the server adds its CA
         metadata.pop("managedFields")
         item["data"].pop("ca.crt", None)
@@ -182,6 +186,79 @@ def every_object_from_an_etcd_snapshot_is_the_same():
     (with_etcd / "server/db/etcd/member").mkdir(parents=True)
     refused("etcd-snapshot save", source=with_etcd)
     check_objects(with_etcd, recorded_etcd, "--datastore", snapshot, traefik_stays=True)
+
+
+def a_cluster_of_1_37_keeps_its_version_and_its_objects_in_beta_versions():
+    root, server = work / "beta", Cluster()
+    answers = k3s_data.make_server(root, "beta")["objects"]
+    try:
+        config = work / "beta.yaml"
+        migrate("--datastore", root / "server/db/snapshot", "--config", config, source=root, data=server.data)
+        server.flags = ["--config", str(config), "--disable", "controllers,scheduler,kubelet,network,proxy"]
+        server.start()
+        check(server.json("version")["serverVersion"]["minor"] == "37", "the version")
+        ranges = [(c["metadata"]["uid"], c["spec"]) for c in answers["/apis/networking.k8s.io/v1/servicecidrs"]]
+        ours = [(c["metadata"]["uid"], c["spec"]) for c in server.json("get", "servicecidrs")["items"]]
+        check(len(ranges) == 2 and ours == ranges, ours)
+        check(server.json("get", "volumeattributesclass", "fast")["parameters"] == {"iops": "9"}, "the class")
+        check("CERTIFICATE" in server.json("get", "clustertrustbundle", "own")["spec"]["trustBundle"], "the bundle")
+    finally:
+        server.remove()
+
+
+def a_later_version_is_refused():
+    shutil.copytree(k3s / "server/db", work / "later")
+    k3s_data.insert_node(work / "later/state.db", "later", 2, "agent", "v1.99.0+k3s1")
+    refused("runs Kubernetes 1.99", "--datastore", work / "later/state.db")
+
+
+def make_small_node(name):
+    root = work / name
+    k3s_data.make_server(root, "kine")
+    k3s_data.write(root / f"storage/{SERVER_VOLUME}_default_data-db-0/file", "x" * (6 << 20))
+    return root, root / f"storage/{SERVER_VOLUME}_default_data-db-0"
+
+
+def free_space_is_checked_first():
+    (root, volume), disk = make_small_node("large"), work / "disk"
+    os.link(volume / "file", volume / "link")
+    with open(volume / "sparse", "w") as sparse:
+        sparse.truncate(1 << 30)
+    disk.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=5m", "tmpfs", disk], check=True)
+    try:
+        for flags in (["--dry-run"], []):
+            refused("which has 5 MiB free", *flags, source=root, data=disk / "new/data")
+            check(not list(disk.iterdir()), "a refused import left files")
+        subprocess.run(["mount", "-o", "remount,size=11m", disk], check=True)
+        migrate(source=root, data=disk / "new/data")
+    finally:
+        subprocess.run(["umount", disk], check=True)
+
+
+def an_interrupted_import_does_not_start_and_can_be_repeated():
+    """strace makes each of its renames fail in turn, and then kills it there."""
+    (root, _), data = make_small_node("small"), work / "interrupted"
+
+    def migrate_with(fault):
+        strace = ["strace", "-o", "/dev/null", "-e", "trace=rename", "-e", f"inject=rename:{fault}"]
+        words = [cluster.skiff, "migrate", "--from", root, "--data-dir", data, "--config", f"{data}.yaml"]
+        return subprocess.run([*strace, *words], capture_output=True, timeout=120).returncode
+
+    migrate(source=root, data=data)
+    whole = sorted(data.rglob("*"))
+    # The first two renames claim the empty directory.
+    for renames in itertools.count(3):
+        shutil.rmtree(data)
+        if migrate_with(f"error=EIO:when={renames}") == 0:
+            return check(renames > 10, f"only {renames} renames")
+        check(not data.exists(), f"rename {renames} failed and left {list(data.glob('*'))}")
+        migrate_with(f"signal=KILL:when={renames}")
+        for role in (["server"], ["agent", "--server", "https://127.0.0.1:1", "--token", "chosen-for-the-agents"]):
+            done = cluster.skiff_command(*role, "--data-dir", str(data), ok=False, timeout=60)
+            check("run skiff migrate again" in done.stderr, f"killed at rename {renames}: {done.stderr}")
+        migrate(source=root, data=data)
+        check(sorted(data.rglob("*")) == whole, f"killed at rename {renames}: {set(data.rglob('*')) ^ set(whole)}")
 
 
 def workloads_run_with_their_data_and_addresses():
@@ -332,6 +409,10 @@ try:
         a_dry_run_lists_the_differences,
         every_object_from_kine_is_the_same,
         every_object_from_an_etcd_snapshot_is_the_same,
+        a_cluster_of_1_37_keeps_its_version_and_its_objects_in_beta_versions,
+        a_later_version_is_refused,
+        free_space_is_checked_first,
+        an_interrupted_import_does_not_start_and_can_be_repeated,
         workloads_run_with_their_data_and_addresses,
         old_credentials_stay_valid,
         a_legacy_token_is_revoked_through_its_secret,

@@ -1,7 +1,9 @@
 """Lays out the data directory of a k3s server, around a datastore that tests/upstream/k3s_record.py has recorded."""
 import base64
+import contextlib
 import json
 import pathlib
+import sqlite3
 import tarfile
 
 from x509 import NEW_KEY, issue, openssl
@@ -33,6 +35,19 @@ def encryption_config():
 def write(path, text):
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(text)
+
+
+def insert_node(database, name, number, arguments, version):
+    """Adds a Node to kine's database, as JSON, which kube-apiserver reads too."""
+    annotations = {"k3s.io/node-args": json.dumps(arguments.split())}
+    uid = f"00000000-0000-4000-8000-{number:012}"
+    metadata = {"name": name, "uid": uid, "creationTimestamp": "2026-01-01T00:00:00Z", "annotations": annotations}
+    spec = {"podCIDR": f"10.42.{number}.0/24", "podCIDRs": [f"10.42.{number}.0/24"]}
+    status = {"nodeInfo": {"kubeletVersion": version}}
+    node = {"apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": spec, "status": status}
+    with contextlib.closing(sqlite3.connect(database)) as kine, kine:
+        insert = "insert into kine (name, created, deleted, prev_revision, value) values (?, 1, 0, 0, ?)"
+        kine.execute(insert, (f"/registry/minions/{name}", json.dumps(node).encode()))
 
 
 def make_agent(root, tls, name):

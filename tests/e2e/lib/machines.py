@@ -147,8 +147,6 @@ mount --bind {home}/data /var/lib/skiff
 mount -t tmpfs tmpfs /run
 mount -t tmpfs tmpfs /media
 mkdir -p /run/systemd/system /etc/systemd/system
-echo ready
-exec sleep infinity
 """
 
 
@@ -170,7 +168,10 @@ class Machine(ShellUser):
             "route add default via 10.78.0.254",
         ):
             run("ip", "-n", self.space, *words.split())
-        script = PREPARE.format(name=name, home=self.home)
+        self.boot(name)
+
+    def boot(self, name):
+        script = PREPARE.format(name=name, home=self.home) + "echo ready; exec sleep infinity"
         self.holder = subprocess.Popen(
             ["ip", "netns", "exec", self.space, "unshare", "--mount", "--uts", "bash", "-c", script],
             stdout=subprocess.PIPE,

@@ -15,9 +15,15 @@ EMPTIED = ("/run", "/var/lib", "/var/log")
 CLONE_NEWCGROUP = 0x02000000
 
 
-def mount_hierarchy(controllers, place):
+def mount_command(controllers, place):
     options = "none," + controllers if "=" in controllers else controllers
-    sh(f"mkdir -p {place} && mount -t " + (f"cgroup -o {options}" if controllers else "cgroup2") + f" cgroup {place}")
+    return (
+        f"mkdir -p {place} && mount -t " + (f"cgroup -o {options}" if controllers else "cgroup2") + f" cgroup {place}"
+    )
+
+
+def mount_hierarchy(controllers, place):
+    sh(mount_command(controllers, place))
 
 
 def mount_table():
@@ -59,21 +65,13 @@ class Cpuset:
                 os.rmdir(directory)
 
 
-class PrivateHost:
+class PrivateCgroups:
     def __init__(self):
         sh(f"mount --make-rprivate / && mount -t tmpfs tmpfs {HOME}")
         self.inherited_mounts = set(mount_table())  # other tests can remove these
         self.group = f"skiff-e2e-host-{os.getpid()}"
         self.parents = []  # descriptors: the cgroup that holds self.group, and the one that this process came from
         self.enter_cgroups()
-        for place in filter(os.path.isdir, OVERLAID):
-            sh(
-                f"mkdir -p {HOME}/lower{place} {HOME}/upper{place} {HOME}/work{place} && mount --bind {place} {HOME}/lower{place}"
-                f" && chmod --reference={place} {HOME}/upper{place}"
-                f" && mount -t overlay overlay -o lowerdir={place},upperdir={HOME}/upper{place},workdir={HOME}/work{place} {place}"
-            )
-        for place in EMPTIED:
-            sh(f"mount -t tmpfs -o mode=755 tmpfs {place}")
 
     def enter_cgroups(self):
         """Makes a new cgroup the root of every hierarchy, with this process in a scope, as under systemd."""
@@ -91,10 +89,16 @@ class PrivateHost:
             sh(f"umount --lazy {HOME}/cgroup")
         check(libc.unshare(CLONE_NEWCGROUP) == 0, "unshare")
         sh("mount -t tmpfs tmpfs /sys/fs/cgroup")
-        for controllers, _ in memberships:
-            place = "/sys/fs/cgroup/" + (controllers.removeprefix("name=") or "unified")
-            mount_hierarchy(controllers, place)
+        self.hierarchies = {
+            "/sys/fs/cgroup/" + (controllers.removeprefix("name=") or "unified"): controllers
+            for controllers, _ in memberships
+        }
+        sh(self.mount_commands())
+        for place in self.hierarchies:
             pathlib.Path(f"{place}/test.scope/cgroup.procs").write_text("0")
+
+    def mount_commands(self):
+        return " && ".join(mount_command(controllers, place) for place, controllers in self.hierarchies.items())
 
     def remove(self):
         """The test's processes must have ended."""
@@ -103,6 +107,19 @@ class PrivateHost:
                 pathlib.Path(f"/proc/self/fd/{own}/cgroup.procs").write_text("0")
                 for directory, _, _ in os.walk(f"/proc/self/fd/{parent}/{self.group}", topdown=False):
                     os.rmdir(directory)
+
+
+class PrivateHost(PrivateCgroups):
+    def __init__(self):
+        super().__init__()
+        for place in filter(os.path.isdir, OVERLAID):
+            sh(
+                f"mkdir -p {HOME}/lower{place} {HOME}/upper{place} {HOME}/work{place} && mount --bind {place} {HOME}/lower{place}"
+                f" && chmod --reference={place} {HOME}/upper{place}"
+                f" && mount -t overlay overlay -o lowerdir={place},upperdir={HOME}/upper{place},workdir={HOME}/work{place} {place}"
+            )
+        for place in EMPTIED:
+            sh(f"mount -t tmpfs -o mode=755 tmpfs {place}")
 
     @staticmethod
     def processes():
