@@ -272,4 +272,5 @@ def main():
     print(sums, end="")
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -8,6 +8,7 @@
 
 #include "commands.hpp"
 #include "hardened.hpp"
+#include "host_root.hpp"
 #include "install_record.hpp"
 #include "service_manager.hpp"
 #include "skiff/agent/addresses.hpp"
@@ -496,6 +497,7 @@ int install_main(std::vector<std::string> args) {
   bool recover = false;
   bool packaged = false;
   bool help = false;
+  std::string host_root;
   cli::Flags flags;
   flags.add("agent", &agent, "",
             "install an agent node instead of a server; an upgrade keeps the role");
@@ -506,6 +508,8 @@ int install_main(std::vector<std::string> args) {
             "only roll back an interrupted upgrade, as the service does before it starts");
   flags.add("packaged", &packaged, "",
             "upgrade the service of the Debian package, as the package does when it is installed");
+  flags.add("host-root", &host_root, "DIR",
+            "in a privileged pod with hostPID, upgrade the node whose root is mounted at DIR");
   flags.add("help", &help, "", "show this help", 'h');
   auto rest = flags.parse(args);
   if (!rest) return fail_command("install", rest.error().message);
@@ -522,6 +526,8 @@ int install_main(std::vector<std::string> args) {
   }
   if (::geteuid() != 0) return fail_command("install", "must be run as root");
   if (packaged && !rest->empty()) return fail_command("install", "--packaged takes no settings");
+  const Result<void> entered = host_root.empty() ? Result<void>() : enter_host(host_root);
+  if (!entered) return fail_command("install", entered.error().message);
   const Installer installer = packaged ? Installer::package : Installer::skiff;
   if (recover) {
     const Result<void> recovered = recover_upgrade(nullptr, installer);
@@ -536,6 +542,11 @@ int install_main(std::vector<std::string> args) {
   if (packaged) {
     return cli::run_command("install",
                             [&](Env env) { return upgrade_package(env, service->get(), agent); });
+  }
+  // A controller may repeat its Job, and also runs one on each node that joins later.
+  if (!host_root.empty() && rest->empty() && is_own_binary_installed()) {
+    std::printf("This version of skiff is already installed.\n");
+    return 0;
   }
   const Result<Mode> mode = choose_mode(**service, agent, hardened);
   const auto requested = mode ? plan_installation(*rest, *mode) : mode.error();

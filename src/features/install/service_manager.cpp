@@ -126,7 +126,7 @@ WantedBy=multi-user.target
 class Systemd final : public ServiceManager {
  public:
   std::string_view name() const override { return "systemd"; }
-  bool runs_agent() const override { return is_agent_service(kUnit); }
+  bool runs_agent() const override { return is_agent_service(kServiceUnit); }
   Result<void> install(const ServiceSpec& spec) override {
     const std::string before =
         spec.before_start.empty() ? "" : "ExecStartPre=-" + spec.before_start + "\n";
@@ -156,11 +156,11 @@ TasksMax=infinity
 WantedBy=multi-user.target
 )";
     if (spec.hardened) SKIFF_CHECK(write(kControlPlaneUnit, control_plane_unit(spec), kFileMode));
-    SKIFF_CHECK(write(kUnit, unit, kFileMode));
+    SKIFF_CHECK(write(kServiceUnit, unit, kFileMode));
     SKIFF_CHECK(run("systemctl daemon-reload"));
     if (spec.hardened) SKIFF_CHECK(run("systemctl enable skiff-control-plane"));
     SKIFF_CHECK(run("systemctl enable skiff"));
-    return flush_file_system(kUnit);
+    return flush_file_system(kServiceUnit);
   }
   Result<void> restart() override { return run("systemctl restart skiff"); }
   bool supports_hardening() const override { return true; }
@@ -173,7 +173,7 @@ WantedBy=multi-user.target
   }
   bool active() const override { return succeeds("systemctl is-active skiff"); }
   Result<void> remove() override {
-    for (const fs::path unit : {kUnit, kControlPlaneUnit}) {
+    for (const fs::path unit : {kServiceUnit, kControlPlaneUnit}) {
       std::error_code ec;
       if (!fs::exists(unit, ec)) continue;
       SKIFF_CHECK(run("systemctl disable --now " + unit.stem().string()));
@@ -184,7 +184,6 @@ WantedBy=multi-user.target
   }
 
  private:
-  static constexpr const char* kUnit = "/etc/systemd/system/skiff.service";
   static constexpr const char* kControlPlaneUnit =
       "/etc/systemd/system/skiff-control-plane.service";
 };

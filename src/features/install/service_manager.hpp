@@ -10,6 +10,7 @@ namespace skiff::install {
 
 // The service's environment variables, if the file exists.
 inline constexpr const char* kEnvironmentFile = "/etc/skiff.env";
+inline constexpr const char* kServiceUnit = "/etc/systemd/system/skiff.service";
 
 struct ServiceSpec {
   std::string command;       // a program and its arguments, which need no quoting

@@ -1,0 +1,18 @@
+// `skiff install --host-root`: a pod upgrades the node that it runs on. All functions block.
+#pragma once
+
+#include <string>
+
+#include "skiff/base/result.hpp"
+
+namespace skiff::install {
+
+// Makes `root`, where the pod has mounted the host's files, this process' root, and clears its
+// environment. Fails unless `skiff install` has set up a systemd service there. Call before any
+// thread starts.
+Result<void> enter_host(const std::string& root);
+
+// Whether the installed binary has the content of this process' own.
+bool is_own_binary_installed();
+
+}  // namespace skiff::install

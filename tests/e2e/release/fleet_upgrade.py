@@ -1,0 +1,208 @@
+#!/usr/bin/env python3
+"""Pods of skiff's image upgrade a server and an agent under systemd, and roll a failed upgrade back.
+
+usage: fleet_upgrade [DIR]
+
+DIR is a checkout of rancher/system-upgrade-controller in which `CGO_ENABLED=0 go build` has run. The real controller then
+carries out configs/upgrade-plans.yaml on three servers and an agent. Without DIR, the test creates the plans' pods itself."""
+import json
+import pathlib
+import re
+import subprocess
+import sys
+
+import harness
+from harness import busybox_pod, check, wait_for
+from machines import SKIFF
+from systemd_machines import SystemdMachines
+
+sys.path.insert(0, str(harness.ROOT / "packaging"))
+from make import container_image  # noqa: E402
+
+harness.fetch_kubectl()
+harness.enter_namespace()
+CONTROLLER = pathlib.Path(sys.argv[1]) if sys.argv[1:] else None
+PLANS = {"skiff-servers": ["one", "two", "three"] if CONTROLLER else ["one"], "skiff-agents": ["agent"]}
+NAMES = [name for names in PLANS.values() for name in names]
+cluster = SystemdMachines(*NAMES)
+machines = dict(zip(NAMES, cluster.all))
+first = machines["one"]
+INSTALLED = "/usr/local/bin/skiff"
+FAULT = "/run/systemd/system/skiff.service.d/fail.conf"
+seen = {}
+
+
+def kubectl(arguments):
+    return first.types(f"kubectl --kubeconfig /var/lib/skiff/kubeconfig {arguments}")
+
+
+def get(arguments):
+    """Returns nothing while the server restarts."""
+    return json.loads(kubectl(f"get {arguments} -o json || echo {{}}"))
+
+
+def create(document):
+    kubectl(f"create -f - <<'END'\n{json.dumps(document)}\nEND")
+
+
+def service_processes():
+    return {name: m.types("systemctl show -p MainPID --value skiff").strip() for name, m in machines.items()}
+
+
+def releases():
+    """What the running binaries end with."""
+    return {n: machines[n].types(f"tail -c 5 /proc/{pid}/exe") for n, pid in service_processes().items()}
+
+
+def containers():
+    statuses = [pod["status"]["containerStatuses"][0] for pod in get("pods -l workload")["items"]]
+    return all(s["ready"] for s in statuses) and [(s["containerID"], s["restartCount"]) for s in statuses]
+
+
+def a_cluster_runs_pods():
+    binary = pathlib.Path(SKIFF).read_bytes()
+    for version in "0.1.0", "0.1.1":
+        (first.home / f"{version}.tar").write_bytes(container_image(version, "amd64", binary + version.encode(), 0))
+    harness.docker_archive(first.home / "box.tar", "local/busybox:1", ["sh"])
+    flags = "-- --cluster-init" if CONTROLLER else ""
+    for name, machine in machines.items():
+        role = "--agent" if name == "agent" else ""
+        machine.types(f"printf 0.1.0 >> bin/skiff; skiff install {role} {flags}")
+        machine.types(f"for archive in {first.home}/*.tar; do skiff image import $archive; done")
+        token = re.search(r"skiff10::\S+", first.types("skiff token create"))[0]
+        flags = f"-- --server https://{first.ip}:6443 --token {token}"
+    wait_for("the ServiceAccount", lambda: get("serviceaccount default"))
+    for name in NAMES:
+        pod = busybox_pod(name, "exec sleep 9999", nodeName=name)
+        pod["metadata"]["labels"] = {"workload": ""}
+        create(pod)
+    seen["containers"] = wait_for("the pods", containers, 60)
+
+
+def run_pod(node, version, **spec):
+    """Returns the phase and the log of a pod like those of the controller."""
+    plans = (harness.ROOT / "configs/upgrade-plans.yaml").read_text()
+    container = {
+        "image": re.search(r"image: (\S+)", plans)[1] + ":" + version,
+        "command": None,
+        "args": re.search(r"args: \[(.*)\]", plans)[1].split(", "),
+        "env": [{"name": "SKIFF_NODE_LABEL", "value": "from=pod"}],
+        "securityContext": {"privileged": True},
+        "volumeMounts": [{"name": "host", "mountPath": "/host"}],
+    }
+    spec = {"hostPID": True, "hostNetwork": True, "volumes": [{"name": "host", "hostPath": {"path": "/"}}], **spec}
+    create(busybox_pod("upgrade", container=container, nodeName=node, restartPolicy="Never", **spec))
+    phase = wait_for("the pod's end", lambda: {get("pod upgrade")["status"]["phase"]} & {"Succeeded", "Failed"}, 180)
+    log = wait_for("its log", lambda: kubectl("logs upgrade || true"))
+    kubectl("delete pod upgrade")
+    return phase.pop(), log
+
+
+def set_version(plan, version):
+    patch = json.dumps({"spec": {"version": version}})
+    kubectl(f"-n system-upgrade patch plan {plan} --type merge -p '{patch}'")
+
+
+def plan_reaches(plan, version, reason):
+    def reached():
+        status = get(f"-n system-upgrade plan {plan}")["status"]
+        jobs = get(f"-n system-upgrade jobs -l upgrade.cattle.io/plan={plan},upgrade.cattle.io/version={version}")
+        ended = [job for job in jobs["items"] if job["status"].get("conditions")]
+        complete = next(c for c in status["conditions"] if c["type"] == "Complete")
+        return status["latestVersion"] == version and complete.get("reason") == reason and ended
+
+    wait_for(f"{plan} at {version}: {reason}", reached, 300, 1)
+
+
+def apply_release(plan, version):
+    if CONTROLLER:
+        set_version(plan, version)
+        return plan_reaches(plan, version, "Complete")
+    for node in PLANS[plan]:
+        phase, log = run_pod(node, version)
+        check(phase == "Succeeded", log)
+
+
+def install_controller():
+    archive = first.home / "controller.tar"
+    image = re.search(r"image: (\S+)", kubectl(f"kustomize {CONTROLLER} | grep ' image:'"))[1]
+    layer = subprocess.check_output(["tar", "c", "-C", CONTROLLER, "system-upgrade-controller"])
+    harness.docker_archive(archive, image, ["/system-upgrade-controller"], layers=[layer])
+    for name in PLANS["skiff-servers"]:
+        machines[name].types(f"skiff image import {archive}")
+    kubectl(f"apply -k {CONTROLLER}")
+    guide = (harness.ROOT / "docs/guides/upgrading.md").read_text()
+    commands = re.search(r"^kubectl -n system-upgrade set env[^`]*", guide, re.M)[0]
+    first.types(f"export KUBECONFIG=/var/lib/skiff/kubeconfig\n{commands}")
+
+
+def the_installed_release_changes_nothing():
+    before = service_processes()
+    if CONTROLLER:
+        install_controller()
+    for plan in PLANS:
+        apply_release(plan, "0.1.0")
+    check(service_processes() == before, "a service was restarted")
+
+
+def a_pod_without_the_processes_of_the_host_is_refused():
+    phase, log = run_pod("agent", "0.1.1", hostPID=False)
+    check(phase == "Failed" and "hostPID" in log, log)
+
+
+def a_failed_upgrade_is_rolled_back():
+    servers = [machines[name] for name in PLANS["skiff-servers"]]
+    for server in servers:  # the service fails for as long as its binary is a new one
+        server.types(f"printf '[Service]\\nExecStartPre=test {INSTALLED} -ef {INSTALLED}.previous\\n' > {FAULT}")
+    before = service_processes()
+    if CONTROLLER:
+        set_version("skiff-servers", "0.1.1")
+        plan_reaches("skiff-servers", "0.1.1", "JobFailed")
+        log = wait_for("the log", lambda: kubectl("-n system-upgrade logs -l upgrade.cattle.io/version=0.1.1 || true"))
+    else:
+        phase, log = run_pod("one", "0.1.1")
+        check(phase == "Failed", log)
+    check("rolled back to the previous version" in log, log)
+    check(len(service_processes().items() - before.items()) == 1, "it did not stop at the first server")
+    check(set(releases().values()) == {"0.1.0"}, releases())
+    for server in servers:
+        server.types(f"rm {FAULT}")
+    if CONTROLLER:
+        kubectl("-n system-upgrade delete jobs -l upgrade.cattle.io/plan=skiff-servers")
+
+
+def move(version, *plans):
+    expected = releases()
+    for plan in plans:
+        apply_release(plan, version)
+        expected.update(dict.fromkeys(PLANS[plan], version))
+        check(releases() == expected, releases())
+    check(wait_for("the pods", containers, 60) == seen["containers"], "a pod was restarted")
+    for machine in machines.values():
+        check("from=pod" not in machine.types("cat /etc/skiff.yaml"), "the pod's environment was saved")
+
+
+def servers_and_then_agents_are_upgraded():
+    move("0.1.1", "skiff-servers", "skiff-agents")
+
+
+def agents_and_then_servers_go_back():
+    move("0.1.0", "skiff-agents", "skiff-servers")
+
+
+def another_kind_of_installation_is_refused():
+    machines["agent"].types("rm /etc/systemd/system/skiff.service")
+    phase, log = run_pod("agent", "0.1.1")
+    check(phase == "Failed" and "in the way that it was installed" in log, log)
+
+
+STEPS = [
+    a_cluster_runs_pods,
+    the_installed_release_changes_nothing,
+    a_pod_without_the_processes_of_the_host_is_refused,
+    a_failed_upgrade_is_rolled_back,
+    servers_and_then_agents_are_upgraded,
+    agents_and_then_servers_go_back,
+    another_kind_of_installation_is_refused,
+]
+sys.exit(harness.run_steps("fleet_upgrade", STEPS, cluster))
