@@ -2,7 +2,7 @@
 # link it with fuzz_main.cpp, which replays the kept inputs and a fixed number of seeded mutations:
 #   build/tests/fuzz/fuzz_json [ITERATIONS [SEED]]   or   fuzz_json FILE...
 add_custom_target(fuzzers)
-add_library(skiff_fuzz_driver OBJECT corpus.cpp)
+add_library(skiff_fuzz_driver OBJECT corpus.cpp memory_limit.cpp)
 target_compile_definitions(skiff_fuzz_driver PRIVATE SKIFF_FUZZ_DIRECTORY="${CMAKE_CURRENT_SOURCE_DIR}")
 if(SKIFF_SANITIZER STREQUAL "address")
   find_library(SKIFF_LIB_fuzzer NAMES clang_rt.fuzzer_no_main-${CMAKE_SYSTEM_PROCESSOR}
@@ -21,6 +21,17 @@ else()
   set(fuzz_pch skiff_test_pch)
 endif()
 target_precompile_headers(skiff_fuzz_driver REUSE_FROM ${fuzz_pch})
+if(NOT SKIFF_SANITIZER)
+  foreach(symbol malloc calloc realloc aligned_alloc free)
+    target_link_options(skiff_fuzz_driver PUBLIC LINKER:--wrap=${symbol})
+  endforeach()
+endif()
+
+add_executable(fuzz_allocating_target allocating_target.cpp)
+target_link_libraries(fuzz_allocating_target PRIVATE skiff_fuzz_driver)
+add_test(NAME fuzz.memory_limit
+         COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/memory_limit_test.py $<TARGET_FILE:fuzz_allocating_target>)
+set_tests_properties(fuzz.memory_limit PROPERTIES LABELS fuzz)
 
 function(skiff_fuzz name)
   add_executable(fuzz_${name} fuzz_${name}.cpp)
@@ -32,14 +43,15 @@ function(skiff_fuzz name)
   set_tests_properties(fuzz.${name} PROPERTIES LABELS fuzz)
 endfunction()
 
-# skiff_fuzz_inside(NAME MODULE): a target that uses the module's private headers.
+# skiff_fuzz_inside(NAME MODULE [LIBRARY...]): a target that uses the module's private headers. It includes those of other
+# modules by their path in src.
 function(skiff_fuzz_inside name module)
   if(NOT TARGET skiff_${module})  # a feature that has been removed
     return()
   endif()
-  skiff_fuzz(${name} skiff_${module})
+  skiff_fuzz(${name} skiff_${module} ${ARGN})
   get_target_property(folder skiff_${module} SKIFF_FOLDER)
-  target_include_directories(fuzz_${name} PRIVATE ${CMAKE_SOURCE_DIR}/src/${folder})
+  target_include_directories(fuzz_${name} PRIVATE ${CMAKE_SOURCE_DIR}/src/${folder} ${CMAKE_SOURCE_DIR}/src)
 endfunction()
 
 skiff_fuzz(json skiff_api)
@@ -53,8 +65,10 @@ skiff_fuzz_inside(apply api)
 
 skiff_fuzz(linux skiff_linux)
 skiff_fuzz_inside(dns dns)
+skiff_fuzz_inside(dns_server dns skiff_test_support)
 skiff_fuzz_inside(cni network)
 skiff_fuzz_inside(ingress ingress)
+skiff_fuzz_inside(ingress_policy ingress)
 skiff_fuzz(seal skiff_pki)
 skiff_fuzz(age skiff_pki)
 skiff_fuzz_inside(s3 s3)
@@ -62,12 +76,14 @@ skiff_fuzz(scheduler skiff_scheduler)
 skiff_fuzz_inside(http http)
 skiff_fuzz_inside(http2 http)
 skiff_fuzz_inside(spdy http)
+skiff_fuzz_inside(tls http skiff_pki)
 skiff_fuzz_inside(protobuf apiserver)
 skiff_fuzz_inside(schedule controllers)
 skiff_fuzz_inside(images runtime)
 skiff_fuzz_inside(shim runtime)
 skiff_fuzz_inside(kubectl kubectl)
 skiff_fuzz_inside(kubelet kubelet)
+skiff_fuzz_inside(streams kubelet skiff_test_support)
 skiff_fuzz_inside(history_block store)
 skiff_fuzz_inside(snapshot store)
 skiff_fuzz(api skiff_apiserver)
@@ -83,5 +99,6 @@ if(TARGET skiff_history AND TARGET skiff_backup)
 endif()
 skiff_fuzz_inside(etcd etcd)
 skiff_fuzz_inside(raft raft)
+skiff_fuzz(tunnel skiff_membership)
 
 skiff_assign_test_slots()

@@ -6,6 +6,7 @@
 #include <fstream>
 
 #include "fuzz.hpp"
+#include "memory_limit.hpp"
 #include "skiff/base/result.hpp"
 
 namespace {
@@ -66,5 +67,6 @@ std::string target_of(std::string_view program) {
 
 void run_input(std::string_view input) {
   const std::vector<std::uint8_t> bytes(input.begin(), input.end());
+  const MemoryLimit limit;
   LLVMFuzzerTestOneInput(bytes.data(), bytes.size());
 }

@@ -14,5 +14,6 @@ std::string encode_input(std::string_view input);
 
 // Returns NAME for the program path ".../fuzz_NAME".
 std::string target_of(std::string_view program);
-// Runs the target on an exact copy on the heap, so that a sanitizer sees a read past the end.
+// Runs the target within the memory limit, on an exact copy on the heap, so that a sanitizer sees a
+// read past the end.
 void run_input(std::string_view input);

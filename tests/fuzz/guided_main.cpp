@@ -1,11 +1,11 @@
 // Runs a fuzz target under libFuzzer, with coverage from GCC's -fsanitize-coverage=trace-pc.
 //
-//   fuzz_NAME                                  replays the seeds and the kept inputs
-//   fuzz_NAME run DIRECTORY SECONDS [FLAG...]  fuzzes until coverage levels off, for at most
-//   SECONDS
-//                                              of CPU time; DIRECTORY is libFuzzer's corpus
-//   fuzz_NAME keep DIRECTORY                   rewrites the kept corpus from DIRECTORY
-//   fuzz_NAME FILE...                          runs the target on the files
+//   fuzz_NAME                                   replays the seeds and the kept inputs
+//   fuzz_NAME run DIRECTORY SECONDS [FLAG...]   fuzzes until coverage levels off, or for SECONDS of
+//                                               CPU time; DIRECTORY is libFuzzer's corpus
+//   fuzz_NAME full DIRECTORY SECONDS [FLAG...]  the same, but always for all of SECONDS
+//   fuzz_NAME keep DIRECTORY                    rewrites the kept corpus from DIRECTORY
+//   fuzz_NAME FILE...                           runs the target on the files
 #include <fmt/format.h>
 #include <sys/mman.h>
 #include <unistd.h>
@@ -64,6 +64,7 @@ std::vector<std::string> starting_inputs(const std::string& target) {
 
 struct Progress {
   double budget = 0;
+  bool may_end_early = true;
   double last_gain = 0;
   std::uint32_t blocks_at_last_gain = 0;
   std::uint32_t seed_blocks = 0;
@@ -77,7 +78,7 @@ int run_until_level(const std::uint8_t* data, std::size_t size) {
     progress.blocks_at_last_gain = blocks;
     progress.last_gain = now;
   }
-  const bool level = progress.runs >= kMinRuns &&
+  const bool level = progress.may_end_early && progress.runs >= kMinRuns &&
                      now - progress.last_gain > std::max(progress.last_gain, kMinQuietSeconds);
   if (level || now > progress.budget) {
     fmt::print("{} blocks ({} from the seeds), {} inputs, {:.0f} s, {}\n", blocks,
@@ -100,6 +101,7 @@ int fuzz(std::vector<char*> arguments) {
   for (const std::string_view seed : fuzz_seeds()) record(seed);
   progress.seed_blocks = blocks;
   progress.budget = std::stod(arguments[3]);
+  progress.may_end_early = arguments[1] == std::string_view("run");
   arguments.erase(arguments.begin() + 3);
   arguments.erase(arguments.begin() + 1);
   int count = static_cast<int>(arguments.size());
@@ -153,8 +155,9 @@ int main(int argc, char** argv) {
       ::mmap(nullptr, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0));
   const std::string target = target_of(argv[0]);
   const std::string_view command = argc > 1 ? argv[1] : "";
-  if (command == "run" || command == "keep") skiff::log::set_sink([](std::string_view) {});
-  if (command == "run" && argc >= 4) return fuzz({argv, argv + argc});
+  const bool fuzzing = command == "run" || command == "full";
+  if (fuzzing || command == "keep") skiff::log::set_sink([](std::string_view) {});
+  if (fuzzing && argc >= 4) return fuzz({argv, argv + argc});
   if (command == "keep" && argc == 3) return keep(target, argv[2]);
   for (int i = 1; i < argc; ++i) record(read_file(argv[i]));
   if (argc == 1) {

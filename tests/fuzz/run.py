@@ -9,6 +9,12 @@ import sys
 HERE = pathlib.Path(__file__).resolve().parent
 BUILD = HERE.parents[1] / "build-asan"
 TARGETS = sorted(path.stem.removeprefix("fuzz_") for path in HERE.glob("fuzz_*.cpp") if path.stem != "fuzz_main")
+# The parsers that are reachable without credentials, and the stream protocols.
+EXPOSED = [
+    *("tls", "http", "http2", "jwt", "csr", "skiff_api"),
+    *("ingress", "ingress_policy", "h2c", "dns", "dns_server"),
+    *("spdy", "streams", "tunnel", "raft", "shim", "kubelet"),
+]
 # The short string literals in these folders of src are a target's dictionary.
 KEYWORDS = {
     "api": ["apiserver/handlers"],
@@ -43,9 +49,10 @@ def fuzz(name, options):
     ]
     if name in KEYWORDS:
         flags.append(f"-dict={write_dictionary(KEYWORDS[name], corpus.with_suffix('.dict'))}")
+    mode = "full" if options.exposed else "run"
     with open(log, "w") as errors:
         done = subprocess.run(
-            [program, "run", corpus, str(options.seconds), *flags], stdout=subprocess.PIPE, stderr=errors, text=True
+            [program, mode, corpus, str(options.seconds), *flags], stdout=subprocess.PIPE, stderr=errors, text=True
         )
     print(f"{name}: {done.stdout.strip() if done.returncode == 0 else f'FAILED; see {log}'}", flush=True)
     if done.returncode == 0 and options.keep:
@@ -57,14 +64,20 @@ def main():
     parser = argparse.ArgumentParser(prog="./dev fuzz", description=__doc__)
     parser.add_argument("names", nargs="*", metavar="NAME", help=f"default: all of {', '.join(TARGETS)}")
     parser.add_argument("--seconds", type=int, default=600, help="maximum CPU time for each target (default: 600)")
+    parser.add_argument(
+        "--exposed",
+        action="store_true",
+        help=f"use all of --seconds, even if coverage levels off; NAME then defaults to {', '.join(EXPOSED)}",
+    )
     parser.add_argument("--keep", action="store_true", help="rewrite tests/fuzz/corpus from the inputs found")
     options = parser.parse_args()
-    if unknown := set(options.names) - set(TARGETS):
+    names = options.names or (EXPOSED if options.exposed else TARGETS)
+    if unknown := set(names) - set(TARGETS):
         parser.error(f"unknown fuzz target: {', '.join(sorted(unknown))}")
     os.environ["SKIFF_SANITIZER_REPORTS"] = os.devnull  # they are in each target's log
     # Faster. Replay a crash to see the stacks of allocations.
     os.environ.setdefault("ASAN_OPTIONS", "malloc_context_size=0:quarantine_size_mb=16")
-    sys.exit(0 if all([fuzz(name, options) for name in options.names or TARGETS]) else 1)
+    sys.exit(0 if all([fuzz(name, options) for name in names]) else 1)
 
 
 if __name__ == "__main__":

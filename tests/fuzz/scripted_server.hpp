@@ -2,12 +2,10 @@
 // a network namespace of its own, because a response can redirect the client to any address.
 #pragma once
 
-#include <net/if.h>
 #include <netinet/in.h>
-#include <sched.h>
-#include <sys/ioctl.h>
 #include <sys/socket.h>
 
+#include "network_namespace.hpp"
 #include "skiff/base/unique_fd.hpp"
 #include "support/loop.hpp"
 
@@ -18,18 +16,13 @@ class ScriptedServer {
   static constexpr const char* kUrl = "http://127.0.0.1:5000";
 
   ScriptedServer() {
-    SKIFF_ASSERT(::unshare(CLONE_NEWNET) == 0 || ::unshare(CLONE_NEWUSER | CLONE_NEWNET) == 0,
-                 "needs root or user namespaces");
+    enter_network_namespace();
     listener_ = UniqueFd(::socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0));
-    ifreq loopback{};
-    std::strcpy(loopback.ifr_name, "lo");
-    loopback.ifr_flags = IFF_UP;
     const sockaddr_in address{AF_INET, htons(5000), {INADDR_ANY}};
-    SKIFF_ASSERT(::ioctl(listener_.get(), SIOCSIFFLAGS, &loopback) == 0 &&
-                     ::bind(listener_.get(), reinterpret_cast<const sockaddr*>(&address),
-                            sizeof address) == 0 &&
-                     ::listen(listener_.get(), 16) == 0,
-                 "the server listens");
+    SKIFF_ASSERT(
+        ::bind(listener_.get(), reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0 &&
+            ::listen(listener_.get(), 16) == 0,
+        "the server listens");
   }
 
   // Runs `client` to its end, in virtual time. Each connection gets respond(its first bytes),

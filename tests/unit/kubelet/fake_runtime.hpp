@@ -10,7 +10,7 @@
 
 namespace skiff::kubelet::builders {
 
-class FakeRuntime final : public runtime::Runtime {
+class FakeRuntime : public runtime::Runtime {
  public:
   explicit FakeRuntime(Env env) : env_(env) {}
 
