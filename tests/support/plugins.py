@@ -86,7 +86,8 @@ def is_mounted(path):
 
 
 def say(what, **more):
-    print(json.dumps({"call": what, **more}), flush=True)
+    # One write, because calls run on several threads.
+    os.write(sys.stdout.fileno(), json.dumps({"call": what, **more}).encode() + b"\n")
 
 
 def handlers_of(service, methods, streams=None):

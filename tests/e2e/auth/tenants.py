@@ -10,6 +10,7 @@ from harness import Cluster, busybox_pod, check, wait_for
 harness.fetch_kubectl()
 harness.enter_namespace()
 cluster = Cluster()
+cluster.flags = cluster.flags_to_retain_volumes()
 cluster.expected_refusal = "persistentvolumes/history"
 CANARY = "canary-of-the-first-tenant"
 SECRETS = "/api/v1/namespaces/shop/secrets"

@@ -8,6 +8,7 @@ from harness import Cluster, busybox_pod, check, wait_for
 harness.fetch_kubectl()
 harness.enter_namespace()
 cluster = Cluster()
+cluster.flags = cluster.flags_to_retain_volumes()
 RELEASED = cluster.data / "storage" / ".released"
 CLAIM_SPEC = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
 MOUNT = {"volumeMounts": [{"name": "data", "mountPath": "/data"}]}
@@ -269,7 +270,7 @@ def lost_data_is_reported_before_anything_is_done():
 
 def disk_pressure_removes_retained_data():
     cluster.stop()
-    cluster.flags = []
+    cluster.flags = cluster.flags_to_retain_volumes()
     cluster.start()
     cluster.apply(claim("live", "default"), user_of("live", "default"))
     shell("default", "live", "true")

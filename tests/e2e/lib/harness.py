@@ -300,6 +300,12 @@ class Cluster:
         wait_for("/readyz", ready, seconds, 0.02)
         return time.monotonic() - began
 
+    def flags_to_retain_volumes(self):
+        """By default, a node gives up deleted volumes if its disk is 85% full, whoever has filled it."""
+        config = self.data / "retain-volumes.yaml"
+        config.write_text("kind: KubeletConfiguration\nimageGCHighThresholdPercent: 100\n")
+        return ["--kubelet-config", str(config)]
+
     def tail(self, lines=15):
         text = self.log_file.read_text(errors="replace")
         return "\n".join(text.splitlines()[-lines:])

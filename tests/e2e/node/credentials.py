@@ -36,9 +36,9 @@ providers:
     cacheType: ServiceAccount
     requiredServiceAccountAnnotationKeys: [cave.test/entry]
 """
-# A plugin that records its requests.
+# A plugin that records its requests, each in one write because two can run at once.
 PLUGIN = """#!/bin/sh
-cat >> "$0.log"; echo >> "$0.log"
+printf '%s\\n' "$(cat)" >> "$0.log"
 printf '{"kind":"CredentialProviderResponse","apiVersion":"credentialprovider.kubelet.k8s.io/v1","cacheKeyType":"Registry",'
 printf '"auth":{"127.*.0.1:5000":{"username":"ali","password":"%s"}}}' "${WORD:-open sesame}"
 """
@@ -171,7 +171,8 @@ def image_volumes_follow_their_registry():
     apply(pod("reader", "", **mount))
     wait_for("its first log line", lambda: cluster.kubectl("logs", "reader", ok=False).stdout == "old\n")
     registry.push("team/files", "1", None, [harness.layer_of(word=b"new"), harness.layer_of(more=b"2")])
-    cluster.kubectl("exec", "reader", "--", "sh", "-c", "echo > /tmp/go")
+    # The container can exit before the command does.
+    cluster.kubectl("exec", "reader", "--", "sh", "-c", "echo > /tmp/go", ok=False)
     wait_for("the new one", lambda: cluster.kubectl("logs", "reader", ok=False).stdout == "new\n", 60)
 
 
