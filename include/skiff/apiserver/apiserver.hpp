@@ -102,8 +102,6 @@ inline Error isolation_error() {
 
 struct Options {
   std::string git_version = api::git_version();  // kubectl reads major and minor from it
-  std::string git_commit;
-  std::string build_date;
   std::vector<StaticToken> static_tokens;
   // CA and client certificate for connections to kubelets (logs, exec, proxy, metrics). Without a
   // CA, such requests get 503. A kubelet's certificate must be valid for its node's name.

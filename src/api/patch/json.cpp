@@ -39,7 +39,7 @@ class JsonPatch {
   static Result<Pointer> parse_pointer(std::string_view text);
   static Result<Pointer> pointer_of(const Value& operation, std::string_view member,
                                     std::string_view op);
-  static std::optional<std::size_t> index_of(std::string_view token) noexcept;
+  static std::optional<std::size_t> index_of(std::string_view token, std::size_t size) noexcept;
   Value* find(std::span<const std::string> tokens) noexcept;
   // The array or object that holds the target; null when there is none.
   Value* parent_of(const Pointer& path) noexcept;
@@ -93,24 +93,30 @@ Result<Pointer> JsonPatch::pointer_of(const Value& operation, std::string_view m
                                       std::string_view op) {
   const Value* pointer = operation.find(member);
   if (pointer == nullptr || !pointer->is_string()) {
-    return bad_request("a JSON patch operation \"" + std::string(op) + "\" needs a string \"" +
-                       std::string(member) + "\"");
+    return invalid("a JSON patch operation \"" + std::string(op) + "\" needs a string \"" +
+                   std::string(member) + "\"");
   }
   return parse_pointer(pointer->as_string());
 }
 
-// RFC 6901, section 4: digits without a leading zero.
-std::optional<std::size_t> JsonPatch::index_of(std::string_view token) noexcept {
+// RFC 6901, section 4: digits without a leading zero. As upstream, a negative index counts from the
+// end of `size` positions.
+std::optional<std::size_t> JsonPatch::index_of(std::string_view token, std::size_t size) noexcept {
+  const bool from_end = token.starts_with('-');
+  if (from_end) token.remove_prefix(1);
   if (token.empty() || (token.size() > 1 && token[0] == '0')) return std::nullopt;
-  return parse_integer<std::size_t>(token);
+  const auto index = parse_integer<std::size_t>(token);
+  if (!index || *index > size) return std::nullopt;
+  const std::size_t position = from_end ? size - *index : *index;
+  return position < size ? std::optional(position) : std::nullopt;
 }
 
 Value* JsonPatch::find(std::span<const std::string> tokens) noexcept {
   Value* at = &doc_;
   for (const std::string& token : tokens) {
     if (at->is_array()) {
-      const auto index = index_of(token);
-      if (!index || *index >= at->size()) return nullptr;
+      const auto index = index_of(token, at->size());
+      if (!index) return nullptr;
       at = &at->mutable_items()[*index];
     } else {
       at = at->find(token);
@@ -142,8 +148,8 @@ Result<void> JsonPatch::add(const Pointer& path, Value value, std::string_view o
     return {};
   }
   auto& items = parent->mutable_items();
-  const auto index = last == "-" ? std::optional(items.size()) : index_of(last);
-  if (!index || *index > items.size()) return bad_index(op, path);
+  const auto index = last == "-" ? std::optional(items.size()) : index_of(last, items.size() + 1);
+  if (!index) return bad_index(op, path);
   cost_.spend((items.size() - *index) * kShiftCost);
   items.insert(items.begin() + static_cast<std::ptrdiff_t>(*index), std::move(value));
   return {};
@@ -165,8 +171,8 @@ Result<Value> JsonPatch::remove(const Pointer& path, std::string_view op) {
     return removed;
   }
   auto& items = parent->mutable_items();
-  const auto index = index_of(last);
-  if (!index || *index >= items.size()) return bad_index(op, path);
+  const auto index = index_of(last, items.size());
+  if (!index) return bad_index(op, path);
   const auto at = items.begin() + static_cast<std::ptrdiff_t>(*index);
   Value removed = std::move(*at);
   cost_.spend((items.size() - *index) * kShiftCost);
@@ -190,8 +196,8 @@ Result<void> JsonPatch::replace(const Pointer& path, const Value& value) {
     parent->set(path.tokens.back(), value);
     return {};
   }
-  const auto index = index_of(path.tokens.back());
-  if (!index || *index >= parent->size()) return missing("replace", "key", path);
+  const auto index = index_of(path.tokens.back(), parent->size());
+  if (!index) return missing("replace", "key", path);
   parent->mutable_items()[*index] = value;
   return {};
 }
@@ -244,14 +250,12 @@ Result<void> JsonPatch::apply(const Value& operation) {
     return op == "move" ? move(from, path) : copy(from, path);
   }
   if (op != "add" && op != "replace" && op != "test") {
-    return bad_request("Unexpected kind: " + (op.empty() ? "unknown" : op));
+    return invalid("Unexpected kind: " + (op.empty() ? "unknown" : op));
   }
-  const Value* value = operation.find("value");
-  if (value == nullptr) {
-    return bad_request("a JSON patch operation \"" + op + "\" needs a \"value\"");
-  }
-  if (op == "add") return add(path, *value, op);
-  return op == "replace" ? replace(path, *value) : test(path, *value);
+  // As upstream, an absent value is null, which some clients' serializers leave out.
+  const Value& value = operation["value"];
+  if (op == "add") return add(path, value, op);
+  return op == "replace" ? replace(path, value) : test(path, value);
 }
 
 }  // namespace

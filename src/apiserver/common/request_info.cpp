@@ -11,9 +11,7 @@ std::string_view verb_of(const http::Request& request, const RequestInfo& info, 
   switch (request.method) {
     case http::Method::get:
     case http::Method::head:
-      if (watch_path || (http::is_on(request.query, "watch") && info.subresource.empty())) {
-        return "watch";
-      }
+      if (watch_path || (!named && http::is_on(request.query, "watch"))) return "watch";
       return named ? "get" : "list";
     case http::Method::post:
       return "create";
@@ -90,6 +88,15 @@ bool is_large_body(const std::string& body) {
   const bool yaml_aliases =
       body.find('&') != std::string::npos && body.find('*') != std::string::npos;
   return yaml_aliases || body.size() > kLargeBodyBytes;
+}
+
+Result<std::optional<std::int64_t>> integer_parameter(const http::Query& query,
+                                                      std::string_view name) {
+  const std::string* text = query.find(name);
+  if (!text) return std::optional<std::int64_t>();
+  if (const auto value = parse_integer<std::int64_t>(*text)) return value;
+  return bad_request("strconv.ParseInt: parsing \"" + *text + "\": invalid syntax (" +
+                     std::string(name) + ")");
 }
 
 }  // namespace skiff::apiserver

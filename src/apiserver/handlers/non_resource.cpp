@@ -100,9 +100,10 @@ std::string version_json(const Options& options) {
   doc.set("minCompatibilityMajor", major);
   doc.set("minCompatibilityMinor", minor);
   doc.set("gitVersion", options.git_version);
-  doc.set("gitCommit", options.git_commit);
+  doc.set("gitCommit", "");
   doc.set("gitTreeState", "clean");
-  doc.set("buildDate", options.build_date);
+  // Builds are reproducible, so they have no date. Clients parse the field, as a date.
+  doc.set("buildDate", "1970-01-01T00:00:00Z");
   doc.set("goVersion", "");
   doc.set("compiler", "gcc");
   doc.set("platform", platform());

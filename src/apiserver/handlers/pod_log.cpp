@@ -13,23 +13,18 @@ constexpr std::string_view kParameters[] = {"follow",    "previous",   "timestam
                                             "sinceTime", "stream",     "pretty"};
 
 Result<void> check_parameters(const http::Query& q) {
+  if (const std::string_view since = q.get("sinceTime"); !since.empty() && !parse_time(since))
+    return bad_request("sinceTime \"" + std::string(since) + "\" is not an RFC 3339 time");
   api::FieldErrors problems;
   if (q.has("sinceSeconds") && q.has("sinceTime")) {
     problems.forbidden("", "at most one of `sinceTime` or `sinceSeconds` may be specified");
   }
   for (const auto& [name, minimum] :
        {std::pair("tailLines", 0), std::pair("limitBytes", 1), std::pair("sinceSeconds", 1)}) {
-    const std::string* text = q.find(name);
-    if (!text) continue;
-    std::int64_t value = 0;
-    const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), value);
-    if (error != std::errc() || end != text->data() + text->size()) {
-      return Error{Code::bad_request,
-                   "strconv.ParseInt: parsing \"" + *text + "\": invalid syntax (" + name + ")"};
-    }
-    if (value < minimum) {
+    SKIFF_TRY(const auto value, integer_parameter(q, name));
+    if (value && *value < minimum) {
       problems.invalid(
-          name, value,
+          name, *value,
           minimum == 0 ? "must be greater than or equal to 0" : "must be greater than 0");
     }
   }

@@ -48,17 +48,6 @@ Result<FieldValidation> parse_validation(std::string_view text, std::string_view
   return options_error(kind, problems);
 }
 
-Result<std::int64_t> parse_number(std::string_view text, std::string_view name) {
-  std::int64_t value = 0;
-  if (text.empty()) return value;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  if (error != std::errc() || end != text.data() + text.size()) {
-    return Error{Code::bad_request, "strconv.ParseInt: parsing \"" + std::string(text) +
-                                        "\": invalid syntax (" + std::string(name) + ")"};
-  }
-  return value;
-}
-
 Result<registry::ListOptions> read_options(const http::Query& q) {
   registry::ListOptions o;
   o.resource_version = q.get("resourceVersion");
@@ -66,30 +55,36 @@ Result<registry::ListOptions> read_options(const http::Query& q) {
   o.label_selector = q.get("labelSelector");
   o.field_selector = q.get("fieldSelector");
   o.continue_token = q.get("continue");
-  SKIFF_TRY(o.limit, parse_number(q.get("limit"), "limit"));
+  SKIFF_TRY(const auto limit, integer_parameter(q, "limit"));
+  o.limit = limit.value_or(0);
+  SKIFF_CHECK(integer_parameter(q, "timeoutSeconds"));
+  if (q.has("sendInitialEvents")) {
+    api::FieldErrors problems;
+    problems.forbidden("sendInitialEvents", "sendInitialEvents is forbidden for list");
+    return options_error("ListOptions", problems);
+  }
   return o;
 }
 
+Result<Value> delete_options_in_query(const http::Query& q) {
+  Value document = Value::object();
+  const auto options = api::edit<api::metav1::DeleteOptions>(document);
+  SKIFF_TRY(const auto grace_period, integer_parameter(q, "gracePeriodSeconds"));
+  if (grace_period) options.set_grace_period_seconds(*grace_period);
+  if (const std::string* policy = q.find("propagationPolicy"))
+    options.set_propagation_policy(api::metav1::DeletionPropagation::Constant{*policy});
+  if (q.has("orphanDependents")) options.set_orphan_dependents(http::is_on(q, "orphanDependents"));
+  options.preconditions()
+      .set_uid(api::omit_empty(q.get("uid")))
+      .set_resource_version(api::omit_empty(q.get("resourceVersion")));
+  return document;
+}
+
 Result<registry::DeleteOptions> delete_options(const http::Request& request) {
-  Value document;
-  if (!request.body.empty()) {
-    std::vector<std::string> duplicates;
-    SKIFF_TRY(document, parse_body(request, "DeleteOptions", &duplicates));
-  } else {
-    // Without a body the query carries the same.
-    document = Value::object();
-    const http::Query& q = request.query;
-    if (const std::string* grace = q.find("gracePeriodSeconds")) {
-      SKIFF_TRY(const std::int64_t seconds, parse_number(*grace, "gracePeriodSeconds"));
-      document.set("gracePeriodSeconds", seconds);
-    }
-    if (const std::string* policy = q.find("propagationPolicy")) {
-      document.set("propagationPolicy", *policy);
-    }
-    if (q.has("orphanDependents")) {
-      document.set("orphanDependents", http::is_on(q, "orphanDependents"));
-    }
-  }
+  std::vector<std::string> duplicates;
+  SKIFF_TRY(const Value document, request.body.empty()
+                                      ? delete_options_in_query(request.query)
+                                      : parse_body(request, "DeleteOptions", &duplicates));
   return registry::parse_delete_options(document);
 }
 

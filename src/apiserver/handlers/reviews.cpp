@@ -98,11 +98,7 @@ bool is_review(const api::Resource& resource) {
 Task<Result<Value>> ReviewHandler::token_review(Value doc) {
   const auto spec = authenticationv1::TokenReview(doc).spec();
   const std::string& token = spec.token();
-  if (token.empty()) {
-    api::FieldErrors problems;
-    problems.required("spec.token", "token is required for TokenReview in authentication");
-    co_return problems.to_error("authentication.k8s.io", "TokenReview", "");
-  }
+  if (token.empty()) co_return bad_request("token is required for TokenReview in authentication");
   std::vector<std::string> audiences = api::to_vector(spec.audiences());
   auto user = authenticator_.check_token(token, audiences);
   if (!user && access_ && access_->state().uses_remote_auth()) {

@@ -5,6 +5,7 @@
 #include "serializer/protobuf.hpp"
 #include "skiff/base/mutex.hpp"
 #include "skiff/base/pacer.hpp"
+#include "skiff/base/seconds.hpp"
 #include "skiff/http/query_flag.hpp"
 #include "skiff/http/websocket.hpp"
 #include "skiff/registry/past_reads.hpp"
@@ -285,18 +286,8 @@ Result<WatchRequest> parse_options(const Context& c, Duration default_timeout, R
   // Add jitter, so that watches started together do not reconnect together.
   const auto spread = static_cast<std::uint64_t>(std::max<Duration>(default_timeout, 1ns).count());
   w.timeout = default_timeout + Duration(static_cast<std::int64_t>(random.below(spread)));
-  if (const std::string* text = q.find("timeoutSeconds")) {
-    std::int64_t seconds = 0;
-    const auto [end, error] = std::from_chars(text->data(), text->data() + text->size(), seconds);
-    if (error != std::errc() || end != text->data() + text->size()) {
-      return Error{Code::bad_request,
-                   "strconv.ParseInt: parsing \"" + *text + "\": invalid syntax (timeoutSeconds)"};
-    }
-    if (seconds > 0) {
-      w.timeout = std::min<Duration>(std::chrono::seconds(std::min<std::int64_t>(seconds, 86'400)),
-                                     kMaxWatchDuration);
-    }
-  }
+  SKIFF_TRY(const auto seconds, integer_parameter(q, "timeoutSeconds"));
+  if (seconds > 0) w.timeout = std::min<Duration>(clamped_seconds(*seconds), kMaxWatchDuration);
   return w;
 }
 

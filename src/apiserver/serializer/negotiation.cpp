@@ -128,11 +128,9 @@ Result<Form> negotiate(const http::Request& request, bool transforms, bool proto
 Result<Encoding> body_encoding(const http::Request& request) {
   std::string_view header = request.headers.get("Content-Type");
   const std::string_view given = next_part(header, ';');
-  if (const auto encoding = encoding_of(given)) return *encoding;  // fast path
-  const std::string type = lower(given);
-  if (const auto encoding = encoding_of(type)) return *encoding;
-  // curl's default for -d.
-  if (type == "application/x-www-form-urlencoded") return Encoding::json;
+  if (given == "application/json") return Encoding::json;  // fast path
+  const auto encoding = encoding_of(lower(given));
+  if (encoding && !given.ends_with('*')) return *encoding;
   return Error{Code::unsupported_media,
                "the body of the request was in an unknown format - accepted media types include: "
                "application/json, application/yaml, application/vnd.kubernetes.protobuf"};

@@ -112,6 +112,20 @@ std::string with_revision(std::string_view json, store::Revision revision) {
   return out;
 }
 
+std::string fill_slot(Encoded encoded, store::Revision revision) {
+  std::string& json = encoded.json;
+  if (encoded.slot == store::kNoSlot) return std::move(json);
+  if (revision != 0) return std::move(json.insert(encoded.slot, std::to_string(revision)));
+  constexpr std::string_view kBeforeSlot = R"("resourceVersion":")";
+  std::size_t begin = encoded.slot - kBeforeSlot.size(), end = encoded.slot + 1;
+  if (json[end] == ',') {
+    ++end;
+  } else if (json[begin - 1] == ',') {
+    --begin;
+  }
+  return std::move(json.erase(begin, end - begin));
+}
+
 store::ItemPtr make_item(std::string key, std::string value, store::Revision created,
                          store::Revision modified) {
   auto item = std::make_shared<store::Item>();
@@ -123,9 +137,8 @@ store::ItemPtr make_item(std::string key, std::string value, store::Revision cre
 }
 
 store::ItemPtr with_document(const store::Item& item, const Value& doc) {
-  Encoded encoded = encode(doc, managed_fields_of(item));
-  if (item.modified != 0) encoded.json.insert(encoded.slot, std::to_string(item.modified));
-  return make_item(item.key, std::move(encoded.json), item.created, item.modified);
+  return make_item(item.key, fill_slot(encode(doc, managed_fields_of(item)), item.modified),
+                   item.created, item.modified);
 }
 
 }  // namespace skiff::registry

@@ -28,6 +28,9 @@ Encoded without_revision(std::string_view json);
 // The bytes with another revision: what a watcher is shown when an object leaves its selection.
 std::string with_revision(std::string_view json, store::Revision revision);
 
+// The bytes with `revision` in their slot, or without a resourceVersion if that is 0.
+std::string fill_slot(Encoded encoded, store::Revision revision);
+
 // An item that was never stored: converted objects, dry runs, subresources.
 store::ItemPtr make_item(std::string key, std::string value, store::Revision created,
                          store::Revision modified);

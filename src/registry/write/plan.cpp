@@ -66,7 +66,7 @@ Result<void> check_kind(const Target& target, Value& doc, std::string_view kind,
   const bool merged = patch && patch->patch_type != api::PatchType::apply;
   // Upstream copies the result of a strategic merge patch into the expected type.
   const bool ignored = merged && patch->patch_type == api::PatchType::strategic;
-  const bool required = merged && target.resource->custom && target.subresource != "scale";
+  const bool required = target.resource->custom && target.subresource != "scale";
   for (const auto& [field, expected] : {std::pair("apiVersion", api_version), {"kind", kind}}) {
     const Value& given = doc[field];
     const std::string& text = given.as_string();
@@ -172,6 +172,21 @@ bool allowed_in_low_memory(const Call& call, const store::Op& op, const Plan& pl
   return size <= kSmallBytes &&
          ((system && r.is("coordination.k8s.io", "leases")) || r.is("", "nodes") ||
           r.is("certificates.k8s.io", "certificatesigningrequests"));
+}
+
+// Decodes the Binding, Eviction or TokenRequest of a POST.
+Result<void> read_request(Write& write, const WriteContext& context) {
+  const Target& t = write.target;
+  if (t.subresource.empty()) return read_document(t, *t.resource->type, write.object, context);
+  const api::Subresource* sub = t.resource->subresource(t.subresource);
+  if (!sub || !sub->type || (sub->verbs & api::kCreate) == 0)
+    return errors::method_not_allowed(*t.resource, "create");
+  // Upstream still accepts this version of an Eviction.
+  if (t.subresource == "eviction" &&
+      api::metav1::PartialObjectMetadata(write.object).api_version() == "policy/v1beta1") {
+    api::edit<api::metav1::PartialObjectMetadata>(write.object).set_api_version("policy/v1");
+  }
+  return read_document(t, *sub->type, write.object, context);
 }
 
 }  // namespace
@@ -368,13 +383,12 @@ Result<void> draft(Core& core, Write& write, const WriteContext& context, Plan& 
   }
   switch (write.type) {
     case Write::Type::create:
-      if (t.subresource == "binding" || is_binding(*t.resource)) {
-        return draft_binding(core, write, context, plan);
-      }
+      if (t.subresource.empty() && !is_binding(*t.resource))
+        return draft_create(core, write, context, plan);
+      SKIFF_CHECK(read_request(write, context));
       if (t.subresource == "eviction") return draft_eviction(core, write, plan);
       if (t.subresource == "token") return draft_token(core, write, plan);
-      if (!t.subresource.empty()) return errors::method_not_allowed(*t.resource, "create");
-      return draft_create(core, write, context, plan);
+      return draft_binding(core, write, context, plan);
     case Write::Type::update:
       return draft_update(core, write, context, plan);
     case Write::Type::patch:

@@ -112,6 +112,8 @@ Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan);
 // `patch` is the write that produced `doc`, for messages; null if the client sent `doc` itself.
 Result<void> read_document(const Target& target, const api::Type& type, Value& doc,
                            const WriteContext& context, const Write* patch = nullptr);
+// Fails unless `doc` has the name that the URL has.
+Result<void> check_name(const Target& target, const Value& doc);
 // The full check of a document in its stored form.
 Result<void> check_document(Call& call, const Value& doc, const Value* old);
 // Replaces the stored object with plan.document, or removes it if nothing blocks its pending

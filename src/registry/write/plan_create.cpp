@@ -3,6 +3,7 @@
 #include "skiff/api/crd.hpp"
 #include "skiff/api/views/batch.hpp"
 #include "skiff/base/offload.hpp"
+#include "skiff/base/text.hpp"
 #include "storage/conversion.hpp"
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"
@@ -22,22 +23,11 @@ Error terminating_definition() {
           "create not allowed while custom resource definition is terminating"};
 }
 
-Result<void> assign_name(Core& core, const Target& target,
-                         api::Editor<api::metav1::ObjectMeta> metadata, Plan& plan) {
-  if (metadata.view().name().empty() && !target.name.empty()) {
-    metadata.set_name(target.name);  // an applied configuration may leave it to the URL
-  }
-  const std::string& name = metadata.view().name();
-  if (name.empty()) {
-    const std::string base = metadata.view().generate_name().substr(0, kMaxNameBase);
-    if (base.empty()) return {};  // validation reports the missing name
-    metadata.set_name(base + core.env.random->name_suffix(kSuffixLength));
-    plan.name_generated = true;
-  } else if (!target.name.empty() && name != target.name) {
-    return bad_request("the name of the object (" + name +
-                       ") does not match the name on the URL (" + target.name + ")");
-  }
-  return {};
+void generate_name(Core& core, api::Editor<api::metav1::ObjectMeta> metadata, Plan& plan) {
+  const std::string base = metadata.view().generate_name().substr(0, kMaxNameBase);
+  if (base.empty()) return;  // validation reports the missing name
+  metadata.set_name(base + core.env.random->name_suffix(kSuffixLength));
+  plan.name_generated = true;
 }
 
 void fill_system_fields(Core& core, Value& doc, const Strategy& strategy) {
@@ -123,12 +113,16 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
   if (served.namespaced && target.ns.empty()) {
     return bad_request("an empty namespace may not be set during creation");
   }
-  if (!metadata.view().resource_version().empty()) {
-    // A dry run may submit an object exactly as it was read.
-    plan.creates_with_version = !context.dry_run;
-    metadata.clear_resource_version();
+  // A dry run may submit an object exactly as it was read, and so may an apply that recreates it.
+  plan.creates_with_version =
+      !context.dry_run && target.name.empty() &&
+      parse_integer<std::uint64_t>(metadata.view().resource_version()).value_or(0) != 0;
+  metadata.clear_resource_version();
+  if (!target.name.empty()) {
+    SKIFF_CHECK(check_name(target, doc));
+  } else if (metadata.view().name().empty()) {
+    generate_name(core, metadata, plan);
   }
-  SKIFF_CHECK(assign_name(core, target, metadata, plan));
   // The server sets these, so the creator does not own them.
   metadata.clear_deletion_timestamp();
   metadata.clear_deletion_grace_period_seconds();

@@ -1,6 +1,7 @@
 // DELETE: grace periods, finalizers and propagation policies ("Garbage Collection" and "Pod
 // Lifecycle, termination" of the Kubernetes documentation).
 #include "core/errors.hpp"
+#include "skiff/api/codec.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/base/seconds.hpp"
 #include "storage/corrupt_record.hpp"
@@ -190,30 +191,38 @@ Result<DeleteOptions> parse_delete_options(const Value& document) {
   DeleteOptions out;
   if (document.is_null()) return out;
   if (!document.is_object()) return bad_request("DeleteOptions must be a JSON object");
-  const api::metav1::DeleteOptions options(document);
+  Value decoded = document;
+  const api::Type* type = api::find_type("io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions");
+  SKIFF_CHECK(api::decode(*type, decoded, nullptr));
+  const api::metav1::DeleteOptions options(decoded);
   const std::string& kind = options.kind();
   if (!kind.empty() && kind != "DeleteOptions") {
     return bad_request("the body of a delete must be DeleteOptions, not " + kind);
   }
-  // The document is not decoded, and a view would read a value of the wrong type as 0 or false.
-  const Value& grace_period = document["gracePeriodSeconds"];
-  const Value& orphan = document["orphanDependents"];
-  if (grace_period.is_int()) out.grace_period_seconds = grace_period.as_int();
-  out.dry_run = !options.dry_run().json().empty();
-  out.uid = options.preconditions().uid();
-  out.resource_version = options.preconditions().resource_version();
-  out.propagation_policy = options.propagation_policy().str();
   api::FieldErrors problems;
-  if (orphan.is_bool() && !out.propagation_policy.empty()) {
+  if (options.has_grace_period_seconds()) out.grace_period_seconds = options.grace_period_seconds();
+  out.dry_run = !options.dry_run().empty();
+  if (!std::ranges::all_of(options.dry_run(), [](const auto& value) { return value == "All"; }))
+    problems.not_supported("dryRun", options.dry_run().json(), {"All"});
+  out.propagation_policy = options.propagation_policy().str();
+  if (options.has_orphan_dependents() && options.has_propagation_policy()) {
     problems.invalid("propagationPolicy", out.propagation_policy,
                      "orphanDependents and deletionPropagation cannot be both set");
-  } else if (orphan.is_bool()) {
-    out.propagation_policy = orphan.as_bool() ? "Orphan" : "Background";
-  } else if (const std::string& p = out.propagation_policy;
-             !p.empty() && p != "Orphan" && p != "Background" && p != "Foreground") {
+  } else if (options.has_orphan_dependents()) {
+    out.propagation_policy = options.orphan_dependents() ? "Orphan" : "Background";
+  } else if (const std::string& p = out.propagation_policy; options.has_propagation_policy() &&
+                                                            p != "Orphan" && p != "Background" &&
+                                                            p != "Foreground") {
     problems.not_supported("propagationPolicy", p, {"Background", "Foreground", "Orphan"});
   }
   if (!problems.empty()) return problems.to_error("meta.k8s.io", "DeleteOptions", "");
+  const auto preconditions = options.preconditions();
+  out.uid = preconditions.uid();
+  out.resource_version = preconditions.resource_version();
+  if ((preconditions.has_uid() && out.uid.empty()) ||
+      (preconditions.has_resource_version() && out.resource_version.empty())) {
+    return Error{Code::conflict, "no object matches an empty UID or resourceVersion precondition"};
+  }
   return out;
 }
 

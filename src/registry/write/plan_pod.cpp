@@ -134,6 +134,12 @@ Result<void> check_binding(api::corev1::Binding binding, Pod pod) {
     return cannot_bind(name, "Precondition failed: UID in precondition: " + binding.uid() +
                                  ", UID in object meta: " + pod.uid());
   }
+  const std::string& wanted = binding.metadata().resource_version();
+  if (const std::string& version = pod.metadata().resource_version();
+      !wanted.empty() && wanted != version) {
+    return cannot_bind(name, "Precondition failed: ResourceVersion in precondition: " + wanted +
+                                 ", ResourceVersion in object meta: " + version);
+  }
   if (pod.deleting()) {
     return cannot_bind(name, "pod " + name + " is being deleted, cannot be assigned to a host");
   }
@@ -193,10 +199,7 @@ Result<void> draft_binding(Core& core, Write& write, const WriteContext& context
   const api::corev1::Binding binding(write.object);
   const std::string& given = binding.name();
   const std::string name = target.subresource.empty() ? given : target.name;
-  if (!given.empty() && given != name) {
-    return bad_request("the name of the object (" + given +
-                       ") does not match the name on the URL (" + name + ")");
-  }
+  if (given != name) return bad_request("name in URL does not match name in Binding object");
   const std::string& kind = binding.target().kind();
   api::FieldErrors problems;
   if (!kind.empty() && kind != "Node") problems.not_supported("target.kind", kind, {"Node"});
@@ -238,12 +241,11 @@ Result<void> finish_eviction(Call& call, const Write& write, Plan& plan) {
 Result<void> draft_eviction(Core& core, Write& write, Plan& plan) {
   const std::string name = write.target.name;
   const api::policyv1::Eviction eviction(write.object);
-  const std::string& given = eviction.name();
-  if (!given.empty() && given != name) {
+  if (eviction.name() != name) {
     return bad_request("name in URL does not match name in Eviction object");
   }
   // `kubectl drain --dry-run=server` sets dryRun in the body, not in the URL.
-  plan.dry_run = plan.dry_run || !eviction.delete_options().dry_run().json().empty();
+  plan.dry_run = plan.dry_run || !eviction.delete_options().dry_run().empty();
   plan.finish = finish_eviction;
   return draft_request(core, write, name, plan);
 }

@@ -43,17 +43,31 @@ Result<std::int64_t> token_lifetime(TokenRequest request, const std::string& nam
   return seconds;
 }
 
+// The request may name the ServiceAccount, so that one that was recreated gets no token.
+Result<void> check_account(TokenRequest request, const ServiceAccountClaims& claims) {
+  if (!request.name().empty() && request.name() != claims.name) {
+    api::FieldErrors problems;
+    problems.invalid("metadata.name", request.name(), "must match the service account name");
+    return problems.to_error("authentication.k8s.io", "TokenRequest", claims.name);
+  }
+  if (request.uid().empty() || request.uid() == claims.uid) return {};
+  return Error{Code::conflict, "the UID in the token request (" + request.uid() +
+                                   ") does not match the UID of the service account (" +
+                                   claims.uid + ")"};
+}
+
 // A token may be bound to a Pod, Secret or Node, and is then valid only while that object exists.
 Result<void> bind_token(const Core& core, const Target& target,
                         api::authenticationv1::BoundObjectReference reference,
                         ServiceAccountClaims& claims) {
   const std::string& kind = reference.kind();
-  if (kind.empty()) return {};
+  if (!reference.is_set()) return {};
   claims.bound_kind = kind;
   claims.bound_name = reference.name();
   const bool node = kind == "Node";
   const std::string_view plural = kind == "Pod" ? "pods" : kind == "Secret" ? "secrets" : "nodes";
-  if (kind != "Pod" && kind != "Secret" && !node) {
+  const bool core_group = reference.api_version().find('/') == std::string::npos;
+  if (!core_group || (kind != "Pod" && kind != "Secret" && !node)) {
     return bad_request("cannot bind token for serviceaccount \"" + target.name +
                        "\" to an object of kind " + kind + "; it must be a Pod, Secret or Node");
   }
@@ -168,6 +182,7 @@ Result<void> finish_token(Call& call, const Write& write, Plan& plan) {
   claims.ns = target.ns;
   claims.name = target.name;
   claims.uid = object_of(account)->uid();
+  SKIFF_CHECK(check_account(request, claims));
   SKIFF_TRY(claims.expiration_seconds, token_lifetime(request, target.name));
   claims.audiences = api::to_vector(request.spec().audiences());
   SKIFF_CHECK(bind_token(core, target, request.spec().bound_object_ref(), claims));
@@ -176,7 +191,8 @@ Result<void> finish_token(Call& call, const Write& write, Plan& plan) {
   Value response;
   const auto out = api::edit<TokenRequest>(response);
   out.set_kind("TokenRequest").set_api_version("authentication.k8s.io/v1");
-  out.metadata().set_name(target.name).set_namespace(target.ns).set_creation_timestamp(core.now());
+  const auto metadata = out.metadata().set_name(target.name).set_namespace(target.ns);
+  metadata.set_uid(claims.uid).set_creation_timestamp(core.now());
   if (request.spec().json().is_object()) out.set_spec(request.spec());
   out.spec().set_audiences(issued.audiences).set_expiration_seconds(claims.expiration_seconds);
   out.status().set_token(issued.token).set_expiration_timestamp(format_time(issued.expires));

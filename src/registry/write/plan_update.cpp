@@ -54,17 +54,6 @@ void keep_system_fields(Value& doc, const Value& old) {
     keep(metadata, previous, "deletionGracePeriodSeconds");
 }
 
-Result<void> check_name(const Target& target, const Value& doc) {
-  const std::string& name = api::object_meta(doc).name();
-  if (name == target.name) return {};
-  if (name.empty()) {
-    return bad_request("the name of the object (" + target.name +
-                       " based on URL) was undeterminable: name must be provided");
-  }
-  return bad_request("the name of the object (" + name + ") does not match the name on the URL (" +
-                     target.name + ")");
-}
-
 void update_generation(const Strategy& strategy, Value& doc, const Value& old) {
   if (!strategy.has_generation && !strategy.raises_generation) return;
   const bool changed = spec_differs(doc, old);
@@ -291,10 +280,11 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
 // Some kinds do not allow an update without a precondition.
 Result<void> check_has_version(const Target& target, const Value& doc) {
   const api::Resource& served = *target.resource;
-  if (!strategy_of(keys::stored(served)).needs_resource_version || !target.subresource.empty() ||
+  if (!strategy_of(keys::stored(served)).needs_resource_version || target.subresource == "scale" ||
       !api::object_meta(doc).resource_version().empty()) {
     return {};
   }
+  SKIFF_CHECK(check_name(target, doc));  // is reported first
   return errors::invalid_field(served, target.name, "metadata.resourceVersion", 0,
                                "must be specified for an update");
 }
@@ -327,6 +317,17 @@ Result<const api::Type*> document_type(const Target& target, api::Verb verb,
 }
 
 }  // namespace
+
+Result<void> check_name(const Target& target, const Value& doc) {
+  const std::string& name = api::object_meta(doc).name();
+  if (name == target.name) return {};
+  if (name.empty()) {
+    return bad_request("the name of the object (" + target.name +
+                       " based on URL) was undeterminable: name must be provided");
+  }
+  return bad_request("the name of the object (" + name + ") does not match the name on the URL (" +
+                     target.name + ")");
+}
 
 Result<void> replace(Call& call, Plan& plan) {
   const Strategy& strategy = strategy_of(call.resource);
@@ -420,12 +421,6 @@ Result<void> patch_document(const Target& target, const api::Type& type, const W
       api::merge_patch(doc, patch);
       return {};
     default:
-      if (served.custom) {
-        return Error{Code::unsupported_media,
-                     "the body of the request was in an unknown format - accepted media types "
-                     "include: application/json-patch+json, application/merge-patch+json, "
-                     "application/apply-patch+yaml"};
-      }
       return api::strategic_merge_patch(type, doc, patch);
   }
 }
@@ -436,6 +431,12 @@ Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, 
   Target& target = write.target;
   const api::Resource& served = *target.resource;
   SKIFF_TRY(const api::Type* type, document_type(target, api::kPatch, "patch"));
+  if (served.custom && write.patch_type == api::PatchType::strategic) {
+    return Error{Code::unsupported_media,
+                 "the body of the request was in an unknown format - accepted media types "
+                 "include: application/json-patch+json, application/merge-patch+json, "
+                 "application/apply-patch+yaml"};
+  }
   auto item = find_replaced(core, target, plan);
   if (!item && item.error().code != Code::not_found) return item.error();
   if (item) plan.replaces = std::move(*item);

@@ -44,11 +44,9 @@ Written uncommitted(const Target& target, const Plan& plan) {
     return out;
   }
   const store::Op& op = plan.ops.front();
-  std::string json = op.value;
-  if (op.expect.value_or(0) != 0 && op.revision_slot != store::kNoSlot) {
-    json.insert(op.revision_slot, std::to_string(*op.expect));
-  }
-  return write_result(target, plan, make_item(op.key, std::move(json), 0, op.expect.value_or(0)));
+  const Revision revision = op.expect.value_or(0);
+  std::string json = fill_slot({op.value, op.revision_slot}, revision);
+  return write_result(target, plan, make_item(op.key, std::move(json), 0, revision));
 }
 
 // Translates the store's error into upstream's message.

@@ -37,6 +37,28 @@ def malformed_patches():
     cluster.expect(either(500, 422), "PATCH", path, {"metadata": {"resourceVersion": "x"}})
     cluster.expect(either(200, 400), "PATCH", path, b"null", headers=STRATEGIC)
     cluster.expect(either(400, 200), "PATCH", path, {"apiVersion": None})
+    patch = [{"op": "add", "path": "metadata/labels", "value": {}}]
+    cluster.expect(either(200, 400), "PATCH", path, patch, headers={"Content-Type": "application/json-patch+json"})
+
+
+def a_create_with_a_resource_version():
+    cluster.expect(either(500, 400), "POST", CORE + "configmaps", {"metadata": {"name": "c", "resourceVersion": "5"}})
+
+
+def a_dry_run_of_a_deletion_with_a_body():
+    create(CORE + "configmaps", "kept")
+    cluster.expect(200, "DELETE", CORE + "configmaps/kept?dryRun=All", {})
+    cluster.expect(either(404, 200), "GET", CORE + "configmaps/kept")
+
+
+def causes_name_the_invalid_fields():
+    fields = lambda status: {cause["field"] for cause in status["details"]["causes"]}
+    found = fields(create("/api/v1/nodes", "tainted", 422, spec={"taints": [{"key": "a"}]}))
+    check(found == {either("metadata", "spec") + ".taints[0].effect"}, found)
+    container = {**CONTAINERS[0], "volumeMounts": [{"name": "v", "mountPath": "/v"}]}
+    spec = {"containers": [container], "volumes": [{"name": "v", "secret": {}}]}
+    found = fields(create(CORE + "pods", "mounts", 422, spec=spec)) - {"spec.volumes[0].secret.secretName"}
+    check(found == either({"spec.containers[0].volumeMounts[0].name"}, set()), found)
 
 
 def values_that_would_change():
@@ -128,6 +150,9 @@ sys.exit(
         [
             start,
             malformed_patches,
+            a_create_with_a_resource_version,
+            a_dry_run_of_a_deletion_with_a_body,
+            causes_name_the_invalid_fields,
             values_that_would_change,
             a_directive_in_a_new_map,
             empty_is_not_a_change,

@@ -1,0 +1,165 @@
+#!/usr/bin/env python3
+"""Options and request bodies that are not objects are judged as upstream judges them. A malformed precondition or dry
+run must never become a plain write."""
+import sys
+
+import harness
+import upstream
+from harness import check, wait_for
+
+cluster = upstream.cluster_from_arguments(__doc__)
+harness.fetch_kubectl()
+harness.enter_namespace()
+
+CORE = "/api/v1/namespaces/default/"
+MAPS, POD, TOKEN = CORE + "configmaps", CORE + "pods/a", CORE + "serviceaccounts/default/token"
+BOATS = "/apis/x.io/v1/namespaces/default/boats"
+TYPES = {MAPS: {"apiVersion": "v1", "kind": "ConfigMap"}, BOATS: {"apiVersion": "x.io/v1", "kind": "Boat"}}
+APPLY, JSON_PATCH = ({"Content-Type": "application/" + kind} for kind in ("apply-patch+yaml", "json-patch+json"))
+# Upstream answers 500 if it cannot decode DeleteOptions.
+UNDECODABLE = 500 if isinstance(cluster, upstream.UpstreamCluster) else 400
+
+
+def named(name, **metadata):
+    return {"metadata": {"name": name, **metadata}}
+
+
+def start():
+    cluster.start()
+    version = {
+        "name": "v1",
+        "served": True,
+        "storage": True,
+        "subresources": {"status": {}},
+        "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}},
+    }
+    spec = {"group": "x.io", "scope": "Namespaced", "names": {"kind": "Boat", "plural": "boats"}, "versions": [version]}
+    definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+    cluster.expect(201, "POST", definitions, {**named("boats.x.io"), "spec": spec})
+    wait_for("the CRD", lambda: cluster.request("GET", BOATS)[0] == 200)
+    cluster.expect(201, "POST", CORE + "serviceaccounts", named("default"))
+    cluster.expect(201, "POST", CORE + "pods", {**named("a"), "spec": {"containers": [{"name": "a", "image": "a"}]}})
+    for collection, kind in TYPES.items():
+        cluster.expect(201, "POST", collection, {**kind, **named("a", labels={"a": "b"})})
+
+
+def a_refused_deletion_deletes_nothing():
+    cases = [
+        (409, "uid=other", None),
+        (409, "resourceVersion=1", None),
+        (409, "", {"preconditions": {"uid": ""}}),
+        (409, "", {"preconditions": {"resourceVersion": ""}}),
+        (400, "gracePeriodSeconds=", None),
+        (422, "propagationPolicy=", None),
+        (422, "", {"dryRun": ["all"]}),
+        (UNDECODABLE, "", {"dryRun": "All"}),
+        (UNDECODABLE, "", {"dryRun": True}),
+        (UNDECODABLE, "", {"preconditions": {"resourceVersion": 1}}),
+        (UNDECODABLE, "", {"preconditions": "uid"}),
+        (UNDECODABLE, "", {"orphanDependents": "true"}),
+        (UNDECODABLE, "", {"gracePeriodSeconds": "5"}),
+    ]
+    for collection in TYPES:
+        for status, query, body in cases:
+            cluster.expect(status, "DELETE", f"{collection}/a?{query}", body)
+        cluster.expect(409, "DELETE", collection + "?labelSelector=a&uid=other")
+        uid = cluster.expect(200, "GET", collection + "/a")["metadata"]["uid"]
+        cluster.expect(200, "DELETE", f"{collection}/a?uid={uid}&resourceVersion=&dryRun=All")
+
+
+def a_refused_eviction_or_binding_has_no_effect():
+    for options in {"dryRun": "All"}, {"preconditions": {"uid": 5}}, "dryRun":
+        cluster.expect(400, "POST", POD + "/eviction", {**named("a"), "deleteOptions": options})
+    for body in {}, [], {**named("a"), "kind": "Pod"}, named("a", namespace="other"):
+        cluster.expect(400, "POST", POD + "/eviction", body)
+    cluster.expect(409, "POST", POD + "/eviction", {**named("a"), "deleteOptions": {"preconditions": {"uid": ""}}})
+    old = {"apiVersion": "policy/v1beta1", "kind": "Eviction", **named("a")}
+    cluster.expect(201, "POST", POD + "/eviction?dryRun=All", old)
+    target = {"target": {"name": "node"}}
+    for status, body in (400, {}), (400, named("a", uid=5)), (409, named("a", resourceVersion="1")):
+        cluster.expect(status, "POST", POD + "/binding", {**body, **target})
+    pod = cluster.expect(200, "GET", POD)
+    check("deletionTimestamp" not in pod["metadata"] and "nodeName" not in pod["spec"], pod)
+
+
+def a_malformed_request_gets_no_token():
+    for spec in (
+        {"audiences": "a"},
+        {"expirationSeconds": "700"},
+        {"boundObjectRef": "a"},
+        {"boundObjectRef": {"name": "a"}},
+        {"boundObjectRef": {"apiVersion": "x.io/v1", "kind": "Pod", "name": "a"}},
+    ):
+        cluster.expect(400, "POST", TOKEN, {"spec": spec})
+    for status, body in (400, []), (400, {"kind": "Pod"}), (422, named("other")), (409, named("default", uid="other")):
+        cluster.expect(status, "POST", TOKEN, body)
+    cluster.expect(400, "POST", TOKEN + "?fieldValidation=Strict", {"spec": {"audience": ["a"]}})
+    uid = cluster.expect(200, "GET", CORE + "serviceaccounts/default")["metadata"]["uid"]
+    issued = cluster.expect(201, "POST", TOKEN, {**named("default", uid=uid), "spec": {"audience": ["a"]}})
+    check(issued["metadata"]["uid"] == uid and "audience" not in issued["spec"] and cluster.warnings, issued)
+    cluster.expect(400, "POST", "/apis/authentication.k8s.io/v1/tokenreviews", {})
+
+
+def a_custom_resource_names_its_kind_and_version():
+    stored = cluster.expect(200, "GET", BOATS + "/a")
+    for field in "kind", "apiVersion":
+        cluster.expect(400, "POST", BOATS, {**TYPES[BOATS], **named("b"), field: None})
+        cluster.expect(400, "PUT", BOATS + "/a", {**stored, field: None})
+    for path in BOATS + "/a", BOATS + "/a/status":
+        cluster.expect(422, "PUT", path, {**TYPES[BOATS], **named("a"), "status": {"a": 1}})
+        cluster.expect(400, "PUT", path, {**TYPES[BOATS], **named("b")})
+
+
+def new_objects():
+    for collection, kind in TYPES.items():
+        metadata = cluster.expect(201, "POST", collection + "?dryRun=All", {**kind, **named("b")})["metadata"]
+        check("resourceVersion" not in metadata, metadata)
+        cluster.expect(201, "POST", collection, {**kind, **named("b", resourceVersion="0")})
+        path = collection + "/c?fieldManager=a"
+        cluster.expect(400, "PATCH", path, {**kind, "metadata": {}}, headers=APPLY)
+        cluster.expect(201, "PATCH", path, {**kind, **named("c", resourceVersion="7")}, headers=APPLY)
+    for media in "application/x-www-form-urlencoded", "*/*":
+        cluster.expect(415, "POST", MAPS, named("d"), headers={"Content-Type": media})
+
+
+def json_patches():
+    path, numbers = BOATS + "/a?dryRun=All", {"op": "add", "path": "/list", "value": [1, 2, 3]}
+    for operation, result in (
+        ({"op": "remove", "path": "/list/-1"}, [1, 2]),
+        ({"op": "remove", "path": "/list/-3"}, [2, 3]),
+        ({"op": "add", "path": "/list/-1", "value": 4}, [1, 2, 3, 4]),
+        ({"op": "add", "path": "/list/-4", "value": 4}, [4, 1, 2, 3]),
+        ({"op": "add", "path": "/list/0"}, [None, 1, 2, 3]),
+    ):
+        patched = cluster.expect(200, "PATCH", path, [numbers, operation], headers=JSON_PATCH)
+        check(patched["list"] == result, f"{operation}: {patched}")
+    for operation in {}, {"op": "other", "path": "/a"}, {"op": "remove", "path": "/list/-4"}:
+        cluster.expect(422, "PATCH", path, [numbers, operation], headers=JSON_PATCH)
+    cluster.expect(
+        415, "PATCH", BOATS + "/absent", {}, headers={"Content-Type": "application/strategic-merge-patch+json"}
+    )
+
+
+def reads():
+    check(cluster.expect(200, "GET", MAPS + "/a?watch=true")["kind"] == "ConfigMap", "only a collection is watched")
+    for status, query in (400, "limit="), (400, "timeoutSeconds=x"), (422, "sendInitialEvents=true"):
+        cluster.expect(status, "GET", f"{MAPS}?{query}")
+    cluster.expect(400, "GET", POD + "/log?sinceTime=x")
+
+
+sys.exit(
+    harness.run_steps(
+        "request_options",
+        [
+            start,
+            a_refused_deletion_deletes_nothing,
+            a_refused_eviction_or_binding_has_no_effect,
+            a_malformed_request_gets_no_token,
+            a_custom_resource_names_its_kind_and_version,
+            new_objects,
+            json_patches,
+            reads,
+        ],
+        cluster,
+    )
+)
