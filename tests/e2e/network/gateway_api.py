@@ -108,6 +108,39 @@ def a_second_gateway_gets_its_own_address():
     wait_for("no Service", lambda: "skiff-gateway" not in cluster.kubectl("-n", "a", "get", "services").stdout)
 
 
+def paths_keep_their_escapes():
+    def rule(path, kind="PathPrefix", **fields):
+        return {"matches": [{"path": {"type": kind, "value": path}}], **fields}
+
+    def rewrite(to):
+        change = {"path": {"type": "ReplaceFullPath", "replaceFullPath": to}}
+        return {"filters": [{"type": "URLRewrite", "urlRewrite": change}], "backendRefs": echo}
+
+    echo = [{"name": "echo", "port": 80}]
+    prefix = {"path": {"type": "ReplacePrefixMatch", "replacePrefixMatch": "/new%20name"}}
+    rules = [
+        rule("/", backendRefs=echo),
+        rule("/caf%C3%A9", filters=[{"type": "URLRewrite", "urlRewrite": prefix}], backendRefs=echo),
+        rule("/moved", filters=[{"type": "RequestRedirect", "requestRedirect": prefix}]),
+        rule("/secure", filters=[{"type": "RequestRedirect", "requestRedirect": {"scheme": "https"}}]),
+        rule("/user/[0-9]+", "RegularExpression", **rewrite("/pattern")),
+        rule("/user/1", "Exact", **rewrite("/exact")),
+    ]
+    cluster.apply(api("HTTPRoute", "paths", parentRefs=[{"name": "shop"}], hostnames=["paths"], rules=rules))
+    wait_for("the route", lambda: request("paths", "/moved").status == 302)
+    for path, expected in {
+        "/caf%c3%a9/a%2Fb?c=%20": "/new%20name/a%2Fb?c=%20",
+        "/moved/a%2Fb?c": "http://paths/new%20name/a%2Fb?c",
+        "/secure/a%2Fb": "https://paths/secure/a%2Fb",
+        "/user/12": "/pattern",
+        "/user/1": "/exact",
+        "/user/12/a": "/user/12/a",
+    }.items():
+        response = request("paths", path)
+        seen = response.headers["Location"] or response.body["target"]
+        check(seen == expected, f"{path} became {seen}")
+
+
 def tls_routes_share_a_port_with_https():
     tls = {"port": 8443, "protocol": "TLS"}
     cluster.apply(
@@ -211,6 +244,7 @@ def invalid_objects_are_refused():
 steps = [
     start,
     a_second_gateway_gets_its_own_address,
+    paths_keep_their_escapes,
     tls_routes_share_a_port_with_https,
     client_certificates_are_verified,
     backends_are_verified,

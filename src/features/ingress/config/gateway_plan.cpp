@@ -28,15 +28,26 @@ std::size_t size_per_host(GatewayRoute route) {
   return bytes;
 }
 
-// The proxy compiles a pattern once, however many listeners and hosts share it.
-std::vector<std::string> patterns_of_route(GatewayRoute object) {
-  std::vector<std::string> out;
+struct MatchPatterns {
+  std::size_t rule = 0, match = 0;  // indexes
+  std::vector<std::string> patterns;
+};
+
+// One entry for each match: the proxy compiles a pattern once, however many listeners and hosts
+// share it.
+std::vector<MatchPatterns> patterns_of_route(GatewayRoute object) {
+  std::vector<MatchPatterns> out;
   const auto no_backend = [](gatewayv1::BackendObjectReference) { return BackendTarget(); };
+  std::size_t rule = 0, match = 0;
   for (Route& route : routes_of(object, {""}, no_backend)) {
-    if (route.pattern) out.push_back(std::move(route.path));
+    std::vector<std::string>& patterns = out.emplace_back(MatchPatterns{rule, match, {}}).patterns;
+    if (route.pattern) patterns.push_back(std::move(route.path));
     for (Fields* fields : {&route.header_patterns, &route.query_patterns}) {
-      for (auto& field : *fields) out.push_back(std::move(field.second));
+      for (auto& field : *fields) patterns.push_back(std::move(field.second));
     }
+    if (++match < object.spec().rules()[rule].matches().size()) continue;
+    ++rule;
+    match = 0;
   }
   return out;
 }
@@ -208,9 +219,9 @@ class Planner {
   struct AttachedRoute {
     Attachments attachments;
     std::vector<ParentResult> parents;
-    std::vector<std::string> patterns;
-    std::string limit_error;  // why the route is not served
-    std::string omission;     // what has no effect in a route that is served
+    std::vector<MatchPatterns> matches;
+    std::string rejection;  // why the route is not served
+    std::string omission;   // what has no effect in a route that is served
   };
 
   Task<void> add_route(GatewayRoute route) {
@@ -218,21 +229,40 @@ class Planner {
     const Activity::View view = activity_of(route, resource);
     AttachedRoute attached;
     if (!isolate(view, [&] { attached = attach_route(route); })) co_return;
-    for (std::string& pattern : attached.patterns) {
-      const Activity activity(view.operation, view.ns, view.name, view.resource, view.uid);
-      api::RegexVerdict verdict;
-      if (pattern_budget_.has_left(route.ns())) {
-        auto checking = api::check_regex_offloading(std::move(pattern), api::RegexUse::route);
-        verdict = co_await std::move(checking);
+    std::vector<std::string> invalid;
+    for (MatchPatterns& match : attached.matches) {
+      bool valid = true;
+      for (std::string& pattern : match.patterns) {
+        if (!attached.rejection.empty()) break;
+        const Activity activity(view.operation, view.ns, view.name, view.resource, view.uid);
+        api::RegexVerdict verdict;
+        if (pattern_budget_.has_left(route.ns())) {
+          auto checking = api::check_regex_offloading(std::move(pattern), api::RegexUse::route);
+          verdict = co_await std::move(checking);
+        }
+        valid = valid && verdict.valid;
+        if (pattern_budget_.spend(route.ns(), [&] { return verdict.cost; })) continue;
+        attached.rejection = "The regular expressions of the namespace's routes are too expensive";
       }
-      if (!verdict.valid) {
-        attached.omission = "Dropped Rule: a regular expression is not valid RE2 or is too large";
-      }
-      if (pattern_budget_.spend(route.ns(), [&] { return verdict.cost; })) continue;
-      attached.limit_error = "The regular expressions of the namespace's routes are too expensive";
-      break;
+      if (valid) continue;
+      invalid.push_back("spec.rules[" + std::to_string(match.rule) + "].matches[" +
+                        std::to_string(match.match) + "]");
     }
+    report_invalid_matches(invalid, attached);
     isolate(view, [&] { serve_route(route, std::move(attached)); });
+  }
+
+  // PartiallyInvalid is only for a route that still serves something.
+  static void report_invalid_matches(const std::vector<std::string>& fields, AttachedRoute& route) {
+    if (fields.empty() || !route.rejection.empty()) return;
+    const std::string cause =
+        "A regular expression is not valid RE2 or is too large in " + join(fields, ", ");
+    if (fields.size() == route.matches.size()) {
+      route.rejection = cause;
+    } else {
+      route.omission =
+          "Dropped Rule: " + cause + (route.omission.empty() ? "" : "; ") + route.omission;
+    }
   }
 
   // Null if the parent is not skiff's.
@@ -259,20 +289,19 @@ class Planner {
     std::size_t hosts = 0;
     for (const auto& attachment : out.attachments) hosts += attachment.second.size();
     if (hosts > 0 && !budget_.take(route.ns(), hosts * size_per_host(route))) {
-      out.limit_error =
-          "The namespace has too many combinations of listeners, hostnames and matches";
+      out.rejection = "The namespace has too many combinations of listeners, hostnames and matches";
     } else if (hosts > 0) {
-      out.patterns = patterns_of_route(route);
+      out.matches = patterns_of_route(route);
     }
     return out;
   }
 
   void serve_route(GatewayRoute route, AttachedRoute attached) {
-    if (!attached.limit_error.empty()) attached.attachments.clear();
+    if (!attached.rejection.empty()) attached.attachments.clear();
     for (ParentResult& parent : attached.parents) {
       if (!parent.conditions.front().status) continue;
-      if (!attached.limit_error.empty()) {
-        parent.conditions.front() = {"Accepted", false, "UnsupportedValue", attached.limit_error};
+      if (!attached.rejection.empty()) {
+        parent.conditions.front() = {"Accepted", false, "UnsupportedValue", attached.rejection};
       } else if (!attached.omission.empty()) {
         parent.conditions.push_back(
             {"PartiallyInvalid", true, "UnsupportedValue", attached.omission});

@@ -2,6 +2,7 @@
 #include <re2/re2.h>
 
 #include <algorithm>
+#include <set>
 
 #include "config/gateway_plan.hpp"
 #include "skiff/api/helpers/views.hpp"
@@ -11,9 +12,18 @@
 namespace skiff::ingress {
 namespace {
 
+// Of the headers in one list whose names differ only in case, only the first counts.
+template <class Header>
+void add_headers(ListView<Header> headers, Fields& to) {
+  std::set<std::string> names;
+  for (const auto header : headers) {
+    if (names.insert(lower(header.name())).second) to.emplace_back(header.name(), header.value());
+  }
+}
+
 void add_changes(gatewayv1::HTTPHeaderFilter filter, HeaderChanges& changes) {
-  for (const auto header : filter.set()) changes.set.emplace_back(header.name(), header.value());
-  for (const auto header : filter.add()) changes.add.emplace_back(header.name(), header.value());
+  add_headers(filter.set(), changes.set);
+  add_headers(filter.add(), changes.add);
   for (const std::string& name : filter.remove()) changes.remove.push_back(name);
 }
 
@@ -89,12 +99,15 @@ WeightedBackend backend_of(gatewayv1::BackendRef backend, const ResolveBackend& 
   return out;
 }
 
-// Exact ones and regular expressions, names in lower case where case does not matter.
+// Exact ones and regular expressions, names in lower case where case does not matter. Only the
+// first match of a name counts.
 void add_matches(ListView<gatewayv1::NameValueMatch> matches, bool any_case, Fields& exact,
                  Fields& patterns) {
+  std::set<std::string> names;
   for (const auto match : matches) {
+    const auto [name, is_first] = names.insert(any_case ? lower(match.name()) : match.name());
     Fields& to = match.type() == "RegularExpression" ? patterns : exact;
-    to.emplace_back(any_case ? lower(match.name()) : match.name(), match.value());
+    if (is_first) to.emplace_back(*name, match.value());
   }
 }
 

@@ -72,16 +72,24 @@ std::uint16_t port_for_client(const http::Request& request, const Route& route) 
   return route.listener && is_own_port(port) ? route.listener_port : port;
 }
 
-// Replaces the whole path, or the prefix that the route matched.
+// A replacement is written as in a URL, so its escapes are kept. Without a leading slash, it would
+// become part of a redirect's host.
+std::string replacement_path(const PathChange& change) {
+  std::string kept(kKeptInPaths);
+  if (http::percent_decode(change.text)) kept += '%';
+  return (change.text.starts_with('/') ? "" : "/") + http::percent_encode(change.text, kept);
+}
+
+// Replaces the whole of a matched_path(), or the prefix that the route matched.
 std::string apply_path_change(std::string_view path, const Route& route, const PathChange& change) {
-  if (!change.prefix) return change.text;
-  std::string_view prefix = route.path;
-  while (prefix.ends_with('/')) prefix.remove_suffix(1);
-  std::string_view rest = path.substr(std::min(prefix.size(), path.size()));
-  std::string out = change.text;
+  std::string out = replacement_path(change);
+  if (!change.prefix) return out;
+  // By segments, because the client may have encoded any character of the prefix.
+  for (std::size_t left = split_nonempty(route.path, "/").size(); left > 0; --left) {
+    path.remove_prefix(std::min(path.find('/', 1), path.size()));
+  }
   while (out.ends_with('/')) out.pop_back();
-  if (!rest.empty() && !rest.starts_with('/')) out += '/';
-  out += rest;
+  out += path;
   return out.empty() ? "/" : out;
 }
 
@@ -175,12 +183,9 @@ std::string matched_target(const http::Request& request, const Route& route) {
 }
 
 std::string backend_target(const http::Request& request, const Route& route) {
-  const std::string_view target = request.target;
-  if (route.rewrite) {
-    const std::string path = apply_path_change(normalize_path(request.path), route, *route.rewrite);
-    return http::percent_encode(path, kKeptInPaths) + std::string(query_of(target));
-  }
-  return matched_target(request, route);
+  if (!route.rewrite) return matched_target(request, route);
+  return apply_path_change(matched_path(request, route), route, *route.rewrite) +
+         std::string(query_of(request.target));
 }
 
 std::string redirect_url(const http::Request& request, const Route& route) {
@@ -194,9 +199,8 @@ std::string redirect_url(const http::Request& request, const Route& route) {
   url += to.host.empty() ? host_name(request.headers.get("Host")) : to.host;
   const std::uint16_t default_port = scheme == "https" ? 443 : 80;
   if (port != 0 && port != default_port) url += ":" + std::to_string(port);
-  const std::string path = normalize_path(request.path);
-  url +=
-      http::percent_encode(to.path ? apply_path_change(path, route, *to.path) : path, kKeptInPaths);
+  const std::string path = matched_path(request, route);
+  url += to.path ? apply_path_change(path, route, *to.path) : path;
   url += query_of(request.target);
   return url;
 }

@@ -125,7 +125,11 @@ Router::~Router() = default;
 Router::Router(std::vector<Route> routes, std::vector<GatewayListener> listeners)
     : routes_(std::move(routes)) {
   std::erase_if(Patterns::in_use, [](const auto& entry) { return entry.second.expired(); });
-  for (const Route& route : routes_) {
+  for (Route& route : routes_) {
+    // A Gateway's path is written as in a URL. It is decoded only here, as it may not be UTF-8.
+    if (route.listener && !route.pattern) {
+      if (auto decoded = http::percent_decode(route.path)) route.path = std::move(*decoded);
+    }
     if (!route.pattern && route.header_patterns.empty() && route.query_patterns.empty()) continue;
     auto patterns = std::make_unique<Patterns>();
     // As in nginx, the pattern of an Ingress also matches paths that are not valid UTF-8.

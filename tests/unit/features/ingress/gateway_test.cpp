@@ -263,7 +263,9 @@ TEST_CASE("a route's status names what has no effect") {
   c.route("a", "fine", kToWeb);
   c.route("a", "port", rules + "[{backendRefs: [{name: web, port: 82}]}]");
   c.route("a", "retry", rules + "[{retry: {attempts: 2}}]");
-  c.route("a", "regex", rules + "[{matches: [{path: {type: RegularExpression, value: '('}}]}]");
+  const std::string invalid = "{path: {type: RegularExpression, value: '('}}";
+  c.route("a", "regex", rules + "[{}, {matches: [{}, " + invalid + "]}]");
+  c.route("a", "nothing", rules + "[{matches: [" + invalid + "]}]");
   c.sync();
   const auto reason = [&](const std::string& name, const char* type) {
     return reason_of(c.results.routes.at("httproute/a/" + name).at(0).conditions, type);
@@ -271,7 +273,43 @@ TEST_CASE("a route's status names what has no effect") {
   CHECK(reason("fine", "PartiallyInvalid").empty());
   CHECK(reason("port", "ResolvedRefs") == "BackendNotFound");
   CHECK(reason("retry", "PartiallyInvalid") == "UnsupportedValue");
+  CHECK(reason("regex", "Accepted") == "Accepted");
   CHECK(reason("regex", "PartiallyInvalid") == "UnsupportedValue");
+  const std::string message =
+      c.results.routes.at("httproute/a/regex").at(0).conditions.back().message;
+  CHECK(message.starts_with("Dropped Rule"));
+  CHECK(message.ends_with(" in spec.rules[1].matches[1]"));
+  CHECK(reason("nothing", "Accepted") == "UnsupportedValue");
+  CHECK(reason("nothing", "PartiallyInvalid").empty());
+}
+
+TEST_CASE("the path of a match can have escapes") {
+  GatewayCluster c;
+  c.listen("a", "");
+  const std::string path = "parentRefs: [{name: g}], rules: [{matches: [{path: ";
+  c.route("a", "space", path + "{type: Exact, value: '/a%20b'}}]}]");
+  c.route("a", "latin", path + "{type: PathPrefix, value: '/caf%E9'}}]}]");
+  c.sync();
+  CHECK(c.served(80, "h", "/a b") == "httproute/a/space");
+  CHECK(c.served(80, "h", "/a%20b").empty());  // sent as /a%2520b
+  CHECK(c.served(80, "h", "/caf\xE9/menu") == "httproute/a/latin");
+}
+
+TEST_CASE("of headers whose names differ in case, the first counts") {
+  GatewayCluster c;
+  c.listen("a", "");
+  const std::string headers = "[{name: x, value: a}, {name: X, value: b}]";
+  c.route("a", "r",
+          "parentRefs: [{name: g}], rules: [{matches: [{headers: " + headers +
+              ", queryParams: " + headers + "}], filters: [{type: RequestHeaderModifier, " +
+              "requestHeaderModifier: {set: " + headers + ", add: " + headers + "}}]}]");
+  c.sync();
+  const Route& route = c.node.routes.at(0);
+  const Fields first{{"x", "a"}};
+  CHECK(route.headers == first);
+  CHECK(route.request.set == first);
+  CHECK(route.request.add == first);
+  CHECK(route.query.size() == 2);
 }
 
 TEST_CASE("a CORS filter allows only its origins") {

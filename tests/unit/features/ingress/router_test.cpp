@@ -146,13 +146,25 @@ TEST_CASE("paths are rewritten and redirected") {
       {"/api/", "/api/v1", {true, "/x/"}, "/x/v1"},
       {"/", "/v1", {true, "/x"}, "/x/v1"},
       {"/api", "/api/v1?q=1", {false, "/"}, "/?q=1"},
+      {"/api", "/api/", {true, "/x"}, "/x/"},
+      {"/api", "/api/v1", {true, ""}, "/v1"},
+      {"/api", "/api/a%2Fb%3a?q=%20", {true, "/x"}, "/x/a%2Fb%3a?q=%20"},
+      {"/a b/c", "/%61%20b/c/d%2Fe", {true, "/x"}, "/x/d%2Fe"},
+      {"/api", "/api%2Fv1", {true, "/x"}, "/x/v1"},
+      {"/api", "/api/a/..%2Fb", {true, "/x"}, "/x/b"},
+      {"/api", "/api/%2e%2e/api/b", {true, "/x"}, "/x/b"},
+      {"/api", "/api/v1", {true, "/a%20b"}, "/a%20b/v1"},
+      {"/", "/", {false, "/a%2Fb c\r\n"}, "/a%2Fb%20c%0D%0A"},
+      {"/", "/", {false, "/100%"}, "/100%25"},
+      {"/", "/", {false, ""}, "/"},
+      {"/", "/v1", {true, ".test"}, "/.test/v1"},
   };
   for (const Row& row : rows) {
     CAPTURE(row.prefix, row.path, row.change.text);
     Route to = route("r", "", row.prefix);
     to.rewrite = row.change;
     http::Request r = request("shop.example", row.path);
-    r.path = row.path.substr(0, row.path.find('?'));
+    r.path = *http::percent_decode(row.path.substr(0, row.path.find('?')));
     CHECK(backend_target(r, to) == row.result);
     to.redirect = Redirect{"https", "", 0, row.change, 308};
     CHECK(redirect_url(r, to) == "https://shop.example" + row.result);
