@@ -137,6 +137,7 @@ class GarbageCollector final : public LoopController {
     bool synced = false;
     bool overdue = false;  // its first list timed out, so nothing waits for it
     State state = State::served;
+    Origin origin = Origin::local;
     unsigned generation = 0;        // a change ends the reflector
     std::set<std::string> present;  // UIDs of a list that is not the first
   };
@@ -248,6 +249,7 @@ void GarbageCollector::follow(const CustomResource& custom, Origin origin) {
   Sink* sink = sinks_[index].get();
   resources_[index] = {custom.ref, custom.kind, custom.namespaced};
   sink->state = State::served;
+  sink->origin = origin;
   ++sink->generation;
   synced_.notify_all();
   if (origin == Origin::aggregated)
@@ -331,10 +333,13 @@ Task<Result<AnyObject>> GarbageCollector::get_live(std::uint16_t resource, Names
   Result<AnyObject> live = co_await std::move(request);
   if (live) co_return (*live)->uid() == uid ? *live : AnyObject();
   if (live.error().code != Code::not_found) co_return live;
-  // A version that is no longer served is not found either, but that error names no object.
+  // A version of a CRD that is no longer served is not found either, but that error names no
+  // object. An aggregated server need not name it.
+  const Sink& sink = *sinks_[resource];
+  const bool trusted = resource < built_in_count_ || sink.state == State::deleted ||
+                       (sink.origin == Origin::aggregated && sink.state == State::served);
   const bool names_object = live.error().details && !live.error().details->name.empty();
-  if (names_object || resource < built_in_count_ || sinks_[resource]->state == State::deleted)
-    co_return AnyObject();
+  if (names_object || trusted) co_return AnyObject();
   co_return Error{Code::unavailable, live.error().message};
 }
 
