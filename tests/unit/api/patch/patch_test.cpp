@@ -129,7 +129,7 @@ TEST_CASE("JSON patch, further cases") {
       {R"([{"op":"add","path":"/~2","value":1}])",
        "!invalid JSON pointer \"/~2\": it must be empty or begin with '/', and '~' must be "
        "written '~0'"},
-      {R"([{"op":"test","path":"/n"}])", "!testing value /n failed: test failed"},
+      {R"([{"op":"test","path":"/l"}])", "!testing value /l failed: test failed"},
       {R"([{"op":"move","path":"/x"}])",
        "!a JSON patch operation \"move\" needs a string \"from\""},
       {R"([{"op":"add"}])", "!a JSON patch operation \"add\" needs a string \"path\""},
