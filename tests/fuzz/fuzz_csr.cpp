@@ -4,6 +4,7 @@
 #include <openssl/x509.h>
 
 #include "fuzz.hpp"
+#include "seeded_signatures.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/certificate.hpp"
 #include "support/loop.hpp"
@@ -85,6 +86,7 @@ std::span<const std::string_view> fuzz_seeds() {
   static const std::vector<std::string> inputs = [] {
     Authority authority;
     test::Loop& loop = authority.loop;
+    const test::SeededSignatures signatures;
     const pki::LeafOptions leaf{{"system:node:a", {"system:nodes", "b"}},
                                 {"a.example.com", "b"},
                                 {"192.0.2.1", "2001:db8::1"}};

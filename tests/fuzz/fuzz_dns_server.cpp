@@ -91,6 +91,18 @@ Task<void> query_over_tcp(Executor executor, std::string stream) {
                "each query is answered, up to the first invalid one");
 }
 
+// Can skip time without waking periodic tasks, which would take far longer than the queries.
+struct SkippingClock final : Clock {
+  explicit SkippingClock(Clock& clock) : inner(clock) {}
+  TimePoint now() const noexcept override { return inner.now() + skipped; }
+  WallTime wall() const noexcept override { return inner.wall(); }
+  Task<void> sleep_until(TimePoint when) override { return inner.sleep_until(when - skipped); }
+  Task<void> wait_for_wall_step() override { return inner.wait_for_wall_step(); }
+
+  Clock& inner;
+  Duration skipped{};
+};
+
 class Network {
  public:
   Network() {
@@ -112,7 +124,9 @@ class Network {
     options.cluster_cidr = netlink::Prefix::parse("10.42.0.0/16").value();
     options.service_cidr = netlink::Prefix::parse("10.43.0.0/16").value();
     options.resolv_conf = "/dev/null";
-    server_.emplace(loop_.env, informers_, options);
+    Env env = loop_.env;
+    env.clock = &clock_;
+    server_.emplace(env, informers_, options);
     SKIFF_ASSERT(server_->listen(), "the server listens");
     server_->start(servers_.group);
     informers_.start(servers_.group);
@@ -131,7 +145,8 @@ class Network {
     finish(query_over_udp(loop_.env.executor, parts));
     loop_.run(2s);
     finish(query_over_tcp(loop_.env.executor, stream));
-    loop_.run(5min);  // the cache expires, so that an input can be reproduced on its own
+    loop_.run();
+    clock_.skipped += 5min;  // the cache expires, so that an input can be reproduced on its own
   }
 
  private:
@@ -174,6 +189,7 @@ class Network {
   }
 
   test::Loop loop_;
+  SkippingClock clock_{loop_.clock};
   test::FakeClient api_{loop_.env};
   client::InformerFactory informers_{loop_.env, api_};
   std::optional<dns::Server> server_;

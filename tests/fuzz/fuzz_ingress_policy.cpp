@@ -7,6 +7,7 @@
 #include "policy/traffic_split.hpp"
 #include "policy/variables.hpp"
 #include "routing/router.hpp"
+#include "seeded_signatures.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/certificate.hpp"
@@ -42,6 +43,7 @@ struct Proxy {
   Transports transports{loop.env, tasks};
   AccessControl access{loop.env, loop.blocking, policies, backends, transports};
   Route route;
+  bool admitted = false, verified = false;  // for any request so far
 
   Proxy() {
     add_policy("main", R"({auth-type: basic, auth-secret: users, auth-tls-secret: ca,
@@ -86,6 +88,8 @@ struct Proxy {
     };
     SKIFF_ASSERT(!has("ssl-client-verify", "SUCCESS") || lower(added[1].second) == "cn=ann,o=shop",
                  "only the issued certificate is verified");
+    admitted |= !verdict;
+    verified |= has("ssl-client-verify", "SUCCESS");
     (void)apply_cors(*route.cors, request, admission.to_client);
     (void)goes_to_canary(admission, *policies.find("canary"), backends, loop.random);
     const std::string groups[] = {request.path, request.path};
@@ -101,14 +105,11 @@ Proxy& proxy() {
   return instance;
 }
 
-}  // namespace
-
-extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
-  const std::string_view text(reinterpret_cast<const char*>(data), size);
+void serve(std::string_view text) {
   const http::Limits limits;
   http::RequestParser parser(limits);
   const http::ParseStep step = parser.feed(text);
-  if (step.status != http::ParseStatus::complete) return 0;
+  if (step.status != http::ParseStatus::complete) return;
   http::Request request = parser.take();
   http::ConnectionInfo connection{.peer_address = "192.0.2.1", .tls_version = "TLSv1.3"};
   connection.server_name = "shop.example";
@@ -119,6 +120,17 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   proxy().tasks.spawn("request", proxy().handle(std::move(request)));
   proxy().loop.run();
   SKIFF_ASSERT(proxy().tasks.size() == 0, "each request is decided");
+}
+
+}  // namespace
+
+extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
+  static const bool seeds_pass = [] {
+    std::ranges::for_each(fuzz_seeds(), serve);
+    return proxy().admitted && proxy().verified;
+  }();
+  SKIFF_ASSERT(seeds_pass, "the password and the certificate of the seeds are accepted");
+  serve({reinterpret_cast<const char*>(data), size});
   return 0;
 }
 
@@ -127,6 +139,7 @@ std::span<const std::string_view> fuzz_seeds() {
     const std::string host = " HTTP/1.1\r\nHost: shop.example:443\r\n";
     const std::string login = "Authorization: Basic " + std::string(kCredentials) + "==\r\n";
     test::Loop& loop = proxy().loop;
+    const test::SeededSignatures signatures;
     const pki::LeafOptions leaf{.subject = {"ann", {"shop"}}, .client = true};
     const std::string pem = proxy().ca.issue(loop.clock, loop.random, leaf)->certificate_pem;
     return std::vector<std::string>{

@@ -4,6 +4,7 @@
 #include "backup/routes.hpp"
 #include "fuzz.hpp"
 #include "history/history_route.hpp"
+#include "seeded_signatures.hpp"
 #include "shared_cluster.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/membership/join.hpp"
@@ -68,6 +69,7 @@ struct Server {
   }
 
   std::string renewal_request() {
+    const test::SeededSignatures signatures;
     const auto ca = pki::CertificateAuthority::load(*pki::load_key_pair(directory + "/pki", "ca"));
     const pki::LeafOptions leaf{.subject = {"system:node:a", {"system:nodes"}}, .client = true};
     const pki::KeyPair pair = ca->issue(cluster.clock(), *cluster.env().random, leaf).value();
