@@ -24,7 +24,8 @@ using asio::ip::udp;
 
 namespace {
 
-constexpr std::size_t kMaxInput = 4096;  // fits into the socket buffers
+// An input must fit into the socket buffers, where each datagram takes about a kilobyte.
+constexpr std::size_t kMaxInput = 4096, kMaxQueries = 64;
 const auto kAddress = asio::ip::make_address("127.0.0.10");
 
 std::string framed(std::string_view packet) {
@@ -139,6 +140,7 @@ class Network {
     response_ = parts.front();
     response_.resize(std::max<std::size_t>(response_.size(), 8));
     parts.erase(parts.begin());
+    parts.resize(std::min(parts.size(), kMaxQueries));
     std::string stream;
     for (const auto& part : parts)
       stream += &part == &parts.back() ? std::string(part) : framed(part);
