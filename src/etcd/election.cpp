@@ -130,13 +130,16 @@ Task<Result<bool>> EtcdElection::run_campaign() {
   }
   TxnRequest txn(keys_.leader, 0);
   txn.put(keys_.leader, candidate_, candidate_lease_).else_range({keys_.leader});
-  const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body());
+  bool repeated = false;
+  const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body(), &repeated);
   const auto read = response ? parse_txn_response(*response) : response.error();
-  if (!read) {
-    // The key may have been created. Renewing its lease would leave the cluster without a leader.
+  if (!read || (repeated && !read->succeeded)) {
+    // An attempt without a response may have created the key. Renewing its lease would leave the
+    // cluster without a leader.
     const std::int64_t lease = std::exchange(candidate_lease_, 0);
     co_await revoke(lease);
-    co_return read.error();
+    co_return read ? Error{Code::unavailable, "the outcome of the election is not known"}
+                   : read.error();
   }
   observed_revision_ = read->revision;
   bool won = read->succeeded;

@@ -326,7 +326,7 @@ TEST_CASE("a candidate gives up its lease if it does not learn whether it has wo
     fixture.lose(true);
     TaskGroup group(fixture.loop.env.executor);
     group.spawn("candidate", campaign());
-    while (fixture.etcd.asked["/v3/kv/txn"] < 2) co_await fixture.loop.clock.sleep_for(5ms);
+    while (fixture.etcd.asked["/v3/kv/txn"] < 3) co_await fixture.loop.clock.sleep_for(5ms);
     CHECK(fixture.etcd.asked["/v3/lease/revoke"] == 1);
     CHECK(fixture.etcd.asked["/v3/lease/grant"] == 2);
     group.cancel();

@@ -315,6 +315,7 @@ TEST_CASE("bindings in one batch") {
   writes.clear();
   for (int i = 0; i < 20; ++i) {
     Value binding = parse(R"({"target":{"kind":"Node","name":"n"}})");
+    binding.member("metadata").set("name", "p" + std::to_string(i));
     writes.push_back(write(client::Write::Type::create,
                            kPods.at("default", "p" + std::to_string(i)).sub("binding"),
                            std::move(binding)));
