@@ -24,4 +24,4 @@ os.environ["SKIFF_SANITIZER_REPORTS"] = os.devnull
 for step in "nmcar":
     assert exceeds_limit(step * 3 + "f"), f"{step}: the peak counts, even if it is freed afterwards"
     assert not exceeds_limit((step * 2 + "f") * 2), f"{step}: freed memory does not count"
-assert not exceeds_limit("mm", "mm"), "what an earlier input has kept does not count"
+assert not exceeds_limit("mm", "mmf"), "what an earlier input has kept does not count"
