@@ -12,6 +12,7 @@
 #include "skiff/membership/join.hpp"
 #include "skiff/membership/shared_tokens.hpp"
 #include "skiff/pki/keys.hpp"
+#include "skiff/process/imported_node.hpp"
 #include "skiff/process/tokens.hpp"
 
 namespace skiff::agent {
@@ -44,6 +45,23 @@ Task<Result<pki::KeyPair>> certify_node_key(Env env, client::Client* client,
                                             process::ServerOptions options) {
   SKIFF_CO_TRY(const pki::PrivateKey key, load_or_create_node_key(env, options));
   co_return co_await request_client_certificate(env, client, options.node_name, key);
+}
+
+// `refusal` is the answer to the token, which says how to release the name.
+Task<Result<pki::KeyPair>> certify_imported_node(Env env, client::ClusterAccess access,
+                                                 process::ServerOptions options, Error refusal) {
+  const auto imported = pki::load_key_pair(pki_dir(options), process::kImportedNodePair);
+  if (!imported && imported.error().code == Code::not_found) co_return refusal;
+  Result<pki::KeyPair> pair = imported;
+  if (imported) {
+    access.token.clear();
+    access.tls.identity = {imported->certificate_pem, imported->key_pem};
+    client::HttpClient client(env, std::move(access));
+    pair = co_await certify_node_key(env, &client, options);
+  }
+  if (pair) co_return pair;
+  refusal.message += "; the certificate from before the import failed: " + pair.error().message;
+  co_return refusal;
 }
 
 // An address may be refused because another machine has it too, as happens behind NAT. The API
@@ -254,8 +272,12 @@ Task<Result<NodeIdentity>> join_as_node(Env env, process::ServerOptions options,
   client::ClusterAccess access = out.access(options.server);
   access.tls.identity = {};
   access.token = token.id + "." + token.secret;
-  client::HttpClient client(env, std::move(access));
+  client::HttpClient client(env, access);
   auto pair = co_await certify_node_key(env, &client, options);
+  if (!pair && pair.error().code == Code::forbidden) {
+    auto certifying = certify_imported_node(env, access, options, pair.error());
+    pair = co_await std::move(certifying);
+  }
   if (!pair && pair.error().code == Code::unauthorized) {
     co_return Error{Code::unauthorized,
                     "cannot join: the token is unknown or has expired; create a new one with skiff "

@@ -64,6 +64,14 @@ Result<void> check_name_syntax(const std::string& name) {
                                     "\" is not a lower-case DNS name; use another --node-name"};
 }
 
+// Empty if the Node does not exist, or no kubelet has reported for it.
+std::string kubelet_version_of(const store::Store& store, const std::string& name) {
+  const auto item = store.get(node_key(name));
+  if (!item) return "";
+  const registry::ObjectPtr node = registry::object_of(*item);
+  return api::corev1::Node(node->root()).status().node_info().kubelet_version();
+}
+
 Error name_in_use(const std::string& name) {
   return {Code::forbidden,
           "the node name " + name +
@@ -175,11 +183,7 @@ Task<Result<void>> NodeBindings::try_bind_agent(std::string name, std::string ke
                                          "another --node-name"};
   }
   // A Node without a binding is either in use or was created for a machine that will join.
-  if (const auto item = registry_.store().get(node_key(name))) {
-    const registry::ObjectPtr node = registry::object_of(*item);
-    const auto info = api::corev1::Node(node->root()).status().node_info();
-    if (!info.kubelet_version().empty()) co_return name_in_use(name);
-  }
+  if (!kubelet_version_of(registry_.store(), name).empty()) co_return name_in_use(name);
   SKIFF_CO_CHECK(co_await check_released(name, binding));
   binding.keys = {key};
   co_return co_await write(name, binding);
@@ -198,7 +202,13 @@ Task<Result<void>> NodeBindings::bind_agent(std::string name, std::string key) {
 Task<Result<void>> NodeBindings::renew(std::string name, std::string current, std::string key) {
   SKIFF_CO_CHECK(co_await registry_.catch_up());
   Binding binding = read(name);
-  if (binding.revision == 0) co_return Result<void>();
+  if (binding.revision == 0) {
+    // A node of an imported cluster joins with its old certificate. Other certificates that were
+    // issued elsewhere stay unbound, because their issuer may replace them.
+    const std::string version = kubelet_version_of(registry_.store(), name);
+    if (version.find("+k3s") == std::string::npos) co_return Result<void>();
+    binding.keys = {current};
+  }
   if (current.empty() && !binding.keys.empty()) current = binding.keys.back();
   if (!binding.has(current)) co_return name_in_use(name);
   const bool recent = registry_.env().clock->wall() - binding.time < kRefreshPeriod;

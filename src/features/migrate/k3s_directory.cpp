@@ -1,5 +1,6 @@
 #include "k3s_directory.hpp"
 
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <filesystem>
@@ -7,6 +8,7 @@
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/certificate.hpp"
+#include "skiff/process/imported_node.hpp"
 #include "volumes.hpp"
 
 namespace skiff::migrate {
@@ -30,7 +32,22 @@ Result<std::string> read_checked(const std::string& path, Parse parse) {
   return text;
 }
 
+std::optional<WallTime> modified_at(const std::string& path) {
+  struct stat status {};
+  if (::stat(path.c_str(), &status) != 0) return std::nullopt;
+  return WallTime(std::chrono::seconds(status.st_mtime));
+}
+
 }  // namespace
+
+std::optional<WallTime> last_write(const std::string& path) {
+  return std::max(modified_at(path), modified_at(path + "-wal"));
+}
+
+std::optional<WallTime> K3sDirectory::last_start() const {
+  return std::max(modified_at(path_ + "/server/token"),
+                  modified_at(path_ + "/agent/client-kubelet.crt"));
+}
 
 Result<K3sDirectory> K3sDirectory::open(const std::string& path) {
   std::error_code ec;
@@ -90,6 +107,16 @@ Result<std::map<std::string, std::string>> K3sDirectory::read_keys() const {
   if (!accepted) return annotate(accepted.error(), tls + "service.key");
   for (const pki::PublicKey& key : std::span(*accepted).subspan(1)) {
     out["service-account-trust.pem"] += key.to_pem();
+  }
+  return out;
+}
+
+Result<std::map<std::string, std::string>> K3sDirectory::read_node_keys() const {
+  std::map<std::string, std::string> out;
+  if (!has("agent/client-kubelet.crt")) return out;
+  for (const std::string extension : {".crt", ".key"}) {
+    SKIFF_TRY(out[process::kImportedNodePair + extension],
+              files::read(path_ + "/agent/client-kubelet" + extension));
   }
   return out;
 }

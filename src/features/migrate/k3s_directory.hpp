@@ -2,14 +2,19 @@
 #pragma once
 
 #include <map>
+#include <optional>
 #include <string>
 #include <vector>
 
+#include "skiff/base/clock.hpp"
 #include "skiff/base/result.hpp"
 
 namespace skiff::migrate {
 
 inline constexpr const char* kK3sDataDir = "/var/lib/rancher/k3s";
+
+// When the file or its SQLite write-ahead log was last changed, if either exists.
+std::optional<WallTime> last_write(const std::string& path);
 
 class K3sDirectory {
  public:
@@ -23,11 +28,16 @@ class K3sDirectory {
   // "PID (NAME)" of a process that runs one of its programs or has one of its files open, as k3s
   // and the shims of its containers do; "" if there is none.
   std::string find_user() const;
+  // When k3s last wrote the files that it writes at each start. A running k3s writes its datastore
+  // every few seconds.
+  std::optional<WallTime> last_start() const;
   // The name in the kubelet's certificate; "" if there is none.
   std::string node_name() const;
   // The files for skiff's pki directory, by name, with which k3s' certificates and tokens stay
   // valid.
   Result<std::map<std::string, std::string>> read_keys() const;
+  // The same for a node that will join: the kubelet's certificate and key, if it has them.
+  Result<std::map<std::string, std::string>> read_node_keys() const;
   // The entries of the storage directory, by the name of their PersistentVolume.
   Result<std::map<std::string, std::string>> list_volumes() const;
 

@@ -6,7 +6,6 @@
 #include <filesystem>
 
 #include "add_ons.hpp"
-#include "skiff/api/editors/core.hpp"
 #include "skiff/api/emulation.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/networking.hpp"
@@ -34,10 +33,20 @@ Result<std::string> datastore_path(const Request& request, const K3sDirectory& k
     return bad_request(
         "this server uses etcd; run \"k3s etcd-snapshot save\", and pass that file as --datastore");
   }
-  if (k3s.has("server/db/state.db")) return k3s.path() + "/server/db/state.db";
-  return bad_request(
-      "this server has no database of its own; pass a snapshot of its etcd as --datastore. MySQL "
-      "and PostgreSQL cannot be imported");
+  const std::string remedy =
+      "pass a snapshot of its etcd as --datastore. MySQL and PostgreSQL cannot be imported";
+  const std::string path = k3s.path() + "/server/db/state.db";
+  const std::optional<WallTime> written = last_write(path);
+  if (!written) return bad_request("this server has no database of its own; " + remedy);
+  // k3s leaves the file in place when it is given --datastore-endpoint.
+  if (const std::optional<WallTime> started = k3s.last_start(); started && *started > *written) {
+    return bad_request("k3s last started at " + format_time(*started) + ", but has not written " +
+                       path + " since " + format_time(*written) +
+                       ". If that file is current, pass it as --datastore. If k3s has moved to "
+                       "another datastore, " +
+                       remedy);
+  }
+  return path;
 }
 
 Result<Decryption> load_decryption(const Request& request, const K3sDirectory& k3s) {
@@ -130,11 +139,8 @@ std::string describe_other_node(corev1::Node node, const Settings& cluster) {
 
 void plan_other_nodes(Plan& plan) {
   std::vector<std::string> others;
-  for (Object& object : plan.objects) {
-    if (!object.is<corev1::Node>() || object.view().name() == plan.node_name) continue;
-    others.push_back(describe_other_node(corev1::Node(object.document), plan.settings));
-    // A machine may take the name of a Node only if no kubelet has reported for it.
-    api::edit<corev1::Node>(object.document).status().node_info().set_kubelet_version("");
+  for (const corev1::Node node : nodes_of(plan.objects)) {
+    if (node.name() != plan.node_name) others.push_back(describe_other_node(node, plan.settings));
   }
   add_section(plan, "Other nodes. On each, run skiff migrate --node-only, and join it",
               std::move(others));
@@ -197,6 +203,8 @@ Result<void> plan_cluster(const Request& request, const K3sDirectory& k3s, Write
   SKIFF_TRY(const Decryption decryption, load_decryption(request, k3s));
   SKIFF_TRY(const std::string path, datastore_path(request, k3s));
   SKIFF_TRY(Datastore datastore, read_datastore(path, writer));
+  add_section(plan, "Datastore. Later changes are not imported",
+              {path + ", last written at " + format_time(last_write(path).value_or(WallTime()))});
   plan.revision = datastore.revision;
   SKIFF_TRY(plan.k3s_release, find_release(datastore, decryption));
   if (plan.k3s_release) SKIFF_CHECK(emulate_at_least(*plan.k3s_release));
@@ -218,6 +226,12 @@ std::vector<std::string> find_host_problems(const Plan& plan) {
     out.emplace_back(
         "rename /var/lib/kubelet, or CSI drivers and device plugins will not find skiff");
   }
+  for (const std::string service : {"k3s", "k3s-agent"}) {
+    if (::access(("/etc/systemd/system/multi-user.target.wants/" + service + ".service").c_str(),
+                 F_OK) == 0) {
+      out.push_back("run systemctl disable " + service + ", or both will start at the next boot");
+    }
+  }
   if (const auto options = process::parse_server_options(plan.settings.to_flags()); !options) {
     out.push_back("correct the settings: " + options.error().message);
   }
@@ -234,7 +248,11 @@ Result<Plan> make_plan(const Request& request, const K3sDirectory& k3s, Writer w
     return bad_request("failed to find the name of this node in " + k3s.path() +
                        "/agent; set --node-name");
   }
-  if (!request.node_only) SKIFF_CHECK(plan_cluster(request, k3s, writer, plan));
+  if (request.node_only) {
+    SKIFF_TRY(plan.keys, k3s.read_node_keys());
+  } else {
+    SKIFF_CHECK(plan_cluster(request, k3s, writer, plan));
+  }
   add_node_settings(request, plan.settings);
   std::vector<std::string> copied;
   for (const auto& [volume, entry] : plan.volumes) copied.push_back(entry);

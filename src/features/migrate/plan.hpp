@@ -36,12 +36,12 @@ struct Plan {
   Settings settings;
   std::vector<Section> report;
 
+  std::map<std::string, std::string> keys;  // files of the pki directory, by name
   // These are empty for a node that will join the cluster.
   std::vector<Object> objects;
   store::Revision revision = 0;
   std::optional<api::Release> k3s_release;
-  std::map<std::string, std::string> keys;  // files of the pki directory, by name
-  std::size_t unsupported = 0;              // objects that cannot be imported
+  std::size_t unsupported = 0;  // objects that cannot be imported
 
   bool has_cluster() const { return !objects.empty(); }
 };

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """`skiff migrate` imports what kube-apiserver has written through kine and through etcd: nothing is lost, credentials stay
 valid, the source is not changed, and damaged input is refused."""
+import contextlib
 import hashlib
 import itertools
 import json
@@ -124,8 +125,6 @@ def comparable(item, kind):
         holder.pop(field, None)
     if kind in ("nodes", "services", "persistentvolumes"):
         metadata.pop("finalizers", None)
-    if kind == "nodes" and metadata["name"] != SERVER:  # so that the machine can join
-        item["status"]["nodeInfo"].pop("kubeletVersion", None)
     if item.get("type") == "kubernetes.io/service-account-token":  # the server adds its CA
         metadata.pop("managedFields")
         item["data"].pop("ca.crt", None)
@@ -212,6 +211,18 @@ def a_later_version_is_refused():
     refused("runs Kubernetes 1.99", "--datastore", work / "later/state.db")
 
 
+def a_database_that_k3s_no_longer_writes_is_refused():
+    root = work / "moved"
+    k3s_data.make_server(root, "kine")
+    for file in (root / "server/db").iterdir():
+        os.utime(file, (1700000000, 1700000000))
+    refused("since 2023-11-14T22:13:20Z", source=root)
+    report = migrate("--dry-run", "--datastore", root / "server/db/state.db", source=root).stdout
+    check("last written at 2023-11-14T22:13:20Z" in report, report)
+    (root / "server/db/etcd/member").mkdir(parents=True)
+    refused("this server uses etcd", source=root)
+
+
 def make_small_node(name):
     root = work / name
     k3s_data.make_server(root, "kine")
@@ -219,26 +230,36 @@ def make_small_node(name):
     return root, root / f"storage/{SERVER_VOLUME}_default_data-db-0"
 
 
+@contextlib.contextmanager
+def memory_disk(size):
+    disk = tempfile.mkdtemp(dir=work)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", disk], check=True)
+    try:
+        yield pathlib.Path(disk)
+    finally:
+        subprocess.run(["umount", disk], check=True)
+
+
 def free_space_is_checked_first():
-    (root, volume), disk = make_small_node("large"), work / "disk"
+    root, volume = make_small_node("large")
     os.link(volume / "file", volume / "link")
     with open(volume / "sparse", "w") as sparse:
         sparse.truncate(1 << 30)
-    disk.mkdir()
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=5m", "tmpfs", disk], check=True)
-    try:
+    with memory_disk("5m") as disk:
         for flags in (["--dry-run"], []):
             refused("which has 5 MiB free", *flags, source=root, data=disk / "new/data")
             check(not list(disk.iterdir()), "a refused import left files")
         subprocess.run(["mount", "-o", "remount,size=11m", disk], check=True)
         migrate(source=root, data=disk / "new/data")
-    finally:
-        subprocess.run(["umount", disk], check=True)
 
 
 def an_interrupted_import_does_not_start_and_can_be_repeated():
-    """strace makes each of its renames fail in turn, and then kills it there."""
-    (root, _), data = make_small_node("small"), work / "interrupted"
+    with memory_disk("100m") as disk:  # each import flushes its whole file system
+        interrupt_each_rename(make_small_node("small")[0], disk / "interrupted")
+
+
+def interrupt_each_rename(root, data):
+    """strace makes each of the import's renames fail in turn, and then kills it there."""
 
     def migrate_with(fault):
         strace = ["strace", "-o", "/dev/null", "-e", "trace=rename", "-e", f"inject=rename:{fault}"]
@@ -348,7 +369,9 @@ def an_agent_keeps_its_name_and_volumes():
     check("--agent" in migrate(source=agent, data=data).stdout, "the next step")
     path = cluster.json("get", "pv", AGENT_VOLUME)["spec"]["hostPath"]["path"]
     check((data / pathlib.Path(path).relative_to(cluster.data) / "file").read_text() == "21", "the agent's volume")
-    check(AGENT in (data / "node.json").read_text() and not (data / "pki").exists(), "the agent's data directory")
+    check(
+        AGENT in (data / "node.json").read_text() and not (data / "pki/ca.key").exists(), "the agent's data directory"
+    )
 
 
 def unsafe_requests_are_refused():
@@ -411,6 +434,7 @@ try:
         every_object_from_an_etcd_snapshot_is_the_same,
         a_cluster_of_1_37_keeps_its_version_and_its_objects_in_beta_versions,
         a_later_version_is_refused,
+        a_database_that_k3s_no_longer_writes_is_refused,
         free_space_is_checked_first,
         an_interrupted_import_does_not_start_and_can_be_repeated,
         workloads_run_with_their_data_and_addresses,

@@ -37,17 +37,20 @@ def migrate(machine, flags=""):
 
 def join(machine, command, name):
     flags = re.search(rf"^  {name}(?: \(server\))?, with (.*)", reports[first], re.M)[1]
+    machine.types(f"{command} {flags}".replace("--server URL --token TOKEN", join_flags()))
+
+
+def join_flags():
     token = re.search(r"skiff10::\S+", first.types("skiff token create"))[0]
-    told = machine.types(f"{command} {flags}".replace("URL", f"https://{first.ip}:6443").replace("TOKEN", token))
-    check("not joined" not in told and "not ready" not in told, told)
+    return f"--server https://{first.ip}:6443 --token {token}"
 
 
 def move_node(machine, name):
     before = node(name)
     machine.types("hostname renamed")
     join(machine, migrate(machine, "--node-only"), name)
+    wait_for("its kubelet", lambda: "+skiff" in node(name)["status"]["nodeInfo"]["kubeletVersion"], 60)
     after = node(name)
-    check(after["status"]["nodeInfo"]["kubeletVersion"].endswith("+skiff"), after["status"])
     check(after["metadata"]["uid"] == before["metadata"]["uid"], "the Node was replaced")
     check(after["spec"]["podCIDR"] == before["spec"]["podCIDR"], "the pod range has changed")
 
@@ -55,7 +58,21 @@ def move_node(machine, name):
 def the_first_server_is_imported():
     arguments = "server --server https://box:6443 --node-label rack=2"
     k3s_data.insert_node(first.path(K3S) / "server/db/state.db", "second", 2, arguments, "v1.34.1+k3s1")
+    wants = "/etc/systemd/system/multi-user.target.wants"
+    report = first.types(f"mkdir {wants}; touch {wants}/k3s.service; skiff migrate --dry-run; rm -r {wants}")
+    check("systemctl disable k3s," in report, report)
     first.types(migrate(first) + " -- --cluster-init")
+
+
+def another_machine_cannot_take_the_name_of_an_imported_node():
+    """Neither with only a token, nor with the certificate of another node as well."""
+    for name in AGENT, "second":
+        told = third.types(f"command skiff agent -d /run/{name} --node-name {name} {join_flags()} 2>&1 || true")
+        check("belongs to another machine" in told, told)
+    k3s_data.make_agent(third.home / "k3s", tls, "second")
+    third.types(f"skiff migrate --from k3s -d /run/other --config other.yaml --node-name {AGENT}")
+    told = third.types(f"command skiff agent -d /run/other {join_flags()} 2>&1 || true")
+    check("may only request certificates for system:node:second" in told, told)
 
 
 def an_agent_joins_with_its_name_and_volume():
@@ -66,7 +83,15 @@ def an_agent_joins_with_its_name_and_volume():
     pod = harness.busybox_pod("reader", container={"volumeMounts": [{"name": "v", "mountPath": "/v"}]}, volumes=volumes)
     kubectl(f"create -f - <<'END'\n{json.dumps(pod)}\nEND")
     wait_for("the volume's data", lambda: kubectl("exec reader -- cat /v/file || true") == "21", 90)
-    wait_for("a pod on the server", lambda: "hello" in kubectl("exec reader -- wget -T 2 -qO- http://web || true"), 90)
+    fetch = "exec reader -- sh -c 'timeout 10 wget -qO- http://web' || true"
+    wait_for("a pod on the server", lambda: "hello" in kubectl(fetch), 90)
+
+
+def its_name_is_bound_to_its_new_key():
+    """So it can join again with a token, as after a rotation of the CA."""
+    agent.types("systemctl stop skiff; cd /var/lib/skiff; rm kubeconfig pki/node.crt pki/imported-node.*")
+    agent.types("systemctl start skiff")
+    wait_for("a new certificate", lambda: agent.types("find /var/lib/skiff/pki -name node.crt"), 60)
 
 
 def a_server_of_k3s_and_a_new_one_join():
@@ -93,10 +118,17 @@ def the_new_servers_accept_the_old_credentials_without_the_first():
             check("reader" in machine.types(f"{client} --token {token.strip()} get pods"), "the pods")
 
 
+def a_node_can_go_back_to_k3s():
+    agent.types(f"skiff uninstall --yes; test ! -L /var/lib/kubelet; grep -r 21 {K3S}/storage; skiff migrate --dry-run")
+
+
 STEPS = [
     the_first_server_is_imported,
+    another_machine_cannot_take_the_name_of_an_imported_node,
     an_agent_joins_with_its_name_and_volume,
+    its_name_is_bound_to_its_new_key,
     a_server_of_k3s_and_a_new_one_join,
     the_new_servers_accept_the_old_credentials_without_the_first,
+    a_node_can_go_back_to_k3s,
 ]
 raise SystemExit(harness.run_steps("migrate_cluster", STEPS, machines))

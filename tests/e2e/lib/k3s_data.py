@@ -72,4 +72,6 @@ def make_server(root, recording):
     issue(tls / "client-ca", tls / "client-admin", "/O=system:masters/CN=system:admin")
     write(root / "server/cred/encryption-config.json", json.dumps(encryption_config()))
     make_agent(root, tls, SERVER)
+    for file in (root / "server/db").iterdir():  # k3s writes its datastore last
+        file.touch()
     return recorded

@@ -21,6 +21,7 @@ for place in /var/log /etc/systemd/system /sys/fs/cgroup; do mount -t tmpfs -o m
 {mount_cgroups}
 mount --bind /proc/sys/net /proc/sys/net && mount --rbind /proc/sys /proc/sys && mount -o remount,bind,ro /proc/sys
 for file in /proc/cgroups /dev/console /dev/kmsg; do [ ! -e $file ] || mount --bind /dev/null $file; done
+echo {name} > /etc/hostname
 ln -sf {root}/usr/bin/systemctl /usr/local/bin/
 cd /run/systemd/system
 for target in default multi-user sysinit; do echo '[Unit]' > $target.target; done
