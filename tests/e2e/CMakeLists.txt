@@ -35,4 +35,4 @@ set(waiting agents cluster_pods failover faults_agent host_firewalls install mea
 list(TRANSFORM waiting PREPEND e2e.)
 skiff_assign_test_slots(${waiting})
 # The longest start early, so that none runs alone at the end.
-set_tests_properties(e2e.documents e2e.install e2e.package e2e.published PROPERTIES COST 100)
+set_tests_properties(e2e.documents e2e.fleet_upgrade e2e.install e2e.migrate e2e.package e2e.published PROPERTIES COST 100)

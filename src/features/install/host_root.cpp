@@ -2,7 +2,6 @@
 
 #include <unistd.h>
 
-#include <algorithm>
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
@@ -11,6 +10,16 @@
 #include "upgrade.hpp"
 
 namespace skiff::install {
+namespace {
+
+std::string read_block(std::ifstream& file) {
+  std::string block(std::size_t{1} << 16U, '\0');
+  file.read(block.data(), static_cast<std::streamsize>(block.size()));
+  block.resize(static_cast<std::size_t>(file.gcount()));
+  return block;
+}
+
+}  // namespace
 
 Result<void> enter_host(const std::string& root) {
   // systemctl works only with the root directory and the process IDs of systemd.
@@ -39,10 +48,12 @@ Result<void> enter_host(const std::string& root) {
 }
 
 bool is_own_binary_installed() {
-  using Bytes = std::istreambuf_iterator<char>;
   std::ifstream own("/proc/self/exe", std::ios::binary);
   std::ifstream installed(kInstalledProgram, std::ios::binary);
-  return own && installed && std::equal(Bytes(own), Bytes(), Bytes(installed), Bytes());
+  while (own && installed) {
+    if (read_block(own) != read_block(installed)) return false;
+  }
+  return own.eof() && installed.eof();
 }
 
 }  // namespace skiff::install

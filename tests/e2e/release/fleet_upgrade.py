@@ -38,7 +38,7 @@ def kubectl(arguments):
 
 def get(arguments):
     """Returns nothing while the server restarts."""
-    return json.loads(kubectl(f"get {arguments} -o json || echo {{}}"))
+    return json.loads(kubectl(f"get {arguments} -o json > answer || echo {{}} > answer; cat answer"))
 
 
 def create(document):
@@ -92,15 +92,18 @@ def run_pod(node, version, **spec):
     }
     spec = {"hostPID": True, "hostNetwork": True, "volumes": [{"name": "host", "hostPath": {"path": "/"}}], **spec}
     create(busybox_pod("upgrade", container=container, nodeName=node, restartPolicy="Never", **spec))
-    phase = wait_for("the pod's end", lambda: {get("pod upgrade")["status"]["phase"]} & {"Succeeded", "Failed"}, 180)
+    try:
+        phase = wait_for("the end", lambda: {get("pod upgrade")["status"]["phase"]} & {"Succeeded", "Failed"}, 240, 1)
+    except harness.Failure:
+        print(kubectl("describe pod upgrade"), kubectl("logs upgrade"), machines[node].types("ps -e f -o wchan,args"))
+        raise
     log = wait_for("its log", lambda: kubectl("logs upgrade || true"))
     kubectl("delete pod upgrade")
     return phase.pop(), log
 
 
 def set_version(plan, version):
-    patch = json.dumps({"spec": {"version": version}})
-    kubectl(f"-n system-upgrade patch plan {plan} --type merge -p '{patch}'")
+    first.types(from_guide("delete jobs --field-selector").replace("skiff-servers", plan).replace("0.1.1", version))
 
 
 def plan_reaches(plan, version, reason):
@@ -111,16 +114,24 @@ def plan_reaches(plan, version, reason):
         complete = next(c for c in status["conditions"] if c["type"] == "Complete")
         return status["latestVersion"] == version and complete.get("reason") == reason and ended
 
-    wait_for(f"{plan} at {version}: {reason}", reached, 300, 1)
+    wait_for(f"{plan} at {version}: {reason}", reached, 600, 3)
 
 
 def apply_release(plan, version):
     if CONTROLLER:
-        set_version(plan, version)
+        if get(f"-n system-upgrade plan {plan}")["spec"]["version"] != version:
+            set_version(plan, version)
         return plan_reaches(plan, version, "Complete")
     for node in PLANS[plan]:
         phase, log = run_pod(node, version)
         check(phase == "Succeeded", log)
+
+
+def from_guide(command):
+    """The code block that begins with this command."""
+    guide = (harness.ROOT / "docs/guides/upgrading.md").read_text()
+    block = re.search(rf"^kubectl -n system-upgrade {command}[^`]*", guide, re.M)[0]
+    return f"export KUBECONFIG=/var/lib/skiff/kubeconfig\n{block}"
 
 
 def install_controller():
@@ -131,9 +142,7 @@ def install_controller():
     for name in PLANS["skiff-servers"]:
         machines[name].types(f"skiff image import {archive}")
     kubectl(f"apply -k {CONTROLLER}")
-    guide = (harness.ROOT / "docs/guides/upgrading.md").read_text()
-    commands = re.search(r"^kubectl -n system-upgrade set env[^`]*", guide, re.M)[0]
-    first.types(f"export KUBECONFIG=/var/lib/skiff/kubeconfig\n{commands}")
+    first.types(from_guide("set env"), seconds=300)
 
 
 def the_installed_release_changes_nothing():
@@ -168,7 +177,7 @@ def a_failed_upgrade_is_rolled_back():
     for server in servers:
         server.types(f"rm {FAULT}")
     if CONTROLLER:
-        kubectl("-n system-upgrade delete jobs -l upgrade.cattle.io/plan=skiff-servers")
+        first.types(from_guide("delete jobs -l"))
 
 
 def move(version, *plans):
@@ -190,6 +199,11 @@ def agents_and_then_servers_go_back():
     move("0.1.0", "skiff-agents", "skiff-servers")
 
 
+def the_binary_from_before_can_be_installed_by_hand():
+    machines["agent"].types(f"{INSTALLED}.previous install")
+    check(releases()["agent"] == "0.1.1", releases())
+
+
 def another_kind_of_installation_is_refused():
     machines["agent"].types("rm /etc/systemd/system/skiff.service")
     phase, log = run_pod("agent", "0.1.1")
@@ -203,6 +217,7 @@ STEPS = [
     a_failed_upgrade_is_rolled_back,
     servers_and_then_agents_are_upgraded,
     agents_and_then_servers_go_back,
+    the_binary_from_before_can_be_installed_by_hand,
     another_kind_of_installation_is_refused,
 ]
 sys.exit(harness.run_steps("fleet_upgrade", STEPS, cluster))
