@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""./dev upgrade-test OLD_BINARY: moves three servers and an agent from OLD_BINARY to build/skiff, back, and forward again,
-and then finalizes the upgrade. Clients write and watch throughout, and their history must be linearizable. Pods that
-either binary has started must keep running, and stay usable."""
+"""./dev upgrade-test OLD_BINARY [--etcd]: moves three servers and an agent from OLD_BINARY to build/skiff, back, and forward
+again, and then finalizes the upgrade. Clients write and watch throughout, and their history must be linearizable. Pods that
+either binary has started must keep running, and stay usable. With --etcd, the datastore is etcd instead of Raft."""
 import filecmp
 import json
 import os
@@ -11,9 +11,10 @@ import sys
 import harness
 import languages
 from harness import busybox_pod, check, named, wait_for
-from multinode import SKIFF, Agent, TestCluster
+from multinode import SKIFF, Agent, Etcd, TestCluster
 
-if len(sys.argv) != 2 or not os.access(sys.argv[1], os.X_OK):
+WITH_ETCD = sys.argv[2:] == ["--etcd"]
+if len(sys.argv) != 2 + WITH_ETCD or not os.access(sys.argv[1], os.X_OK):
     sys.exit(__doc__)
 OLD, NEW = os.path.abspath(sys.argv[1]), SKIFF
 if filecmp.cmp(OLD, NEW, shallow=False):
@@ -25,17 +26,35 @@ harness.enter_namespace()
 
 class Fleet(TestCluster):
     def __init__(self):
-        super().__init__(["--disable", "ingress,helm"])
+        super().__init__(["--disable", "ingress,helm"] + (["--datastore", Etcd.URL] if WITH_ETCD else []))
+        self.etcd = Etcd(self) if WITH_ETCD else None
         self.control = list(self.servers.values())
         self.agent = self.servers["d"] = Agent(self, "d", 4)
         self.recorder = None
         self.history = self.directory / "history.json"
 
+    def leader(self):
+        """With etcd, the server that runs the controllers."""
+        if not self.etcd:
+            return super().leader()
+
+        def probe():
+            status, body, _ = self.control[0].get("/skiff/v1/status?local=true")
+            return status == 200 and [s["name"] for s in json.loads(body)["servers"] if s["role"] == "leader"]
+
+        return self.servers[wait_for("a leader", probe, 60)[0]]
+
     def remove(self):
         if self.recorder:
             self.recorder.kill()
             self.recorder.wait()
-        super().remove()
+        try:
+            for node in self.servers.values():
+                node.stop()
+        finally:
+            if self.etcd:
+                self.etcd.stop()
+            super().remove()
 
 
 fleet = Fleet()
@@ -89,12 +108,15 @@ def restart_a_container_in_each_old_shim():
 def start():
     for node in fleet.servers.values():
         node.binary = OLD
-    first.start("--cluster-init", seconds=120)
+    if fleet.etcd:
+        wait_for("etcd", fleet.etcd.is_healthy, 60)
+    first.start(*([] if fleet.etcd else ["--cluster-init"]), seconds=120)
     token = fleet.command("token", "create").stdout.strip()
     for server in fleet.control[1:]:
         server.start("--server", f"https://{first.ip}:6443", "--token", token, seconds=120)
     agent.begin(*AGENT_FLAGS, "--token", token)
-    fleet.whole(seconds=120)
+    if not fleet.etcd:
+        fleet.whole(seconds=120)
     archive = str(fleet.directory / "busybox.tar")
     harness.docker_archive(archive, "local/busybox:1", ["sh"])
     wait_for("the agent", lambda: first.get("/api/v1/nodes/d/proxy/healthz")[0] == 200, 120)
