@@ -196,7 +196,7 @@ class Test:
         self.send("POST", "v1/nodes", {"metadata": {"name": name, "labels": {"topology.kubernetes.io/zone": "z"}}})
         path = self.create("v1" + NS + "pods", name, spec={"containers": [BOX]})
         check(self.send("PATCH", path + "/status", {"status": {"nominatedNodeName": name}}), "the nomination")
-        self.create(path + "/binding", name, target={"name": name})
+        self.create(path + "/binding", name, target={"kind": "Node", "name": name})
         return self.send("GET", path)
 
     def binding_clears_the_nomination(self):
@@ -257,8 +257,6 @@ class Test:
         return code == 200
 
     def version(self, minor):
-        if minor > self.newest:
-            return
         self.start(minor)
         version = self.cluster.expect(200, "GET", "/version")
         check(version["emulationMinor"] == str(minor), version)
@@ -291,8 +289,6 @@ class Test:
 
     def gates(self, minor, enabled):
         """Switches every gate that has the other value in that version, and is not locked there."""
-        if minor > self.newest:
-            return
         names = [name for name, stages in SWITCHABLE.items() if stages[minor - 34] == ("-" if enabled else "+")]
         if minor >= 37:
             names.remove("DRADeviceTaints")  # DeviceTaintRules need it
@@ -303,8 +299,6 @@ class Test:
         check(names and not wrong, f"not switched in 1.{minor}, or without a test: {wrong}")
 
     def bad_flags_are_refused(self):
-        if self.upstream:
-            return
         for flags, message in (
             ("--emulated-version 1.33", "expected a Kubernetes version from 1.34 to 1.37"),
             ("--feature-gates Bogus=true", "Kubernetes 1.36 has no feature gate Bogus"),
@@ -320,14 +314,13 @@ def main():
     harness.fetch_kubectl()
     harness.enter_namespace()
     test = Test()
-    steps = [harness.named(f"version_1_{minor}", lambda minor=minor: test.version(minor)) for minor in range(34, 38)]
-    steps += [
-        harness.named("gates_enabled_in_1_34", lambda: test.gates(34, True)),
-        harness.named("gates_enabled_in_1_35", lambda: test.gates(35, True)),
-        harness.named("gates_disabled_in_1_36", lambda: test.gates(36, False)),
-        harness.named("gates_disabled_in_1_37", lambda: test.gates(37, False)),
-        test.bad_flags_are_refused,
-    ]
+    minors = range(34, test.newest + 1)
+    steps = [harness.named(f"version_1_{minor}", lambda minor=minor: test.version(minor)) for minor in minors]
+    for minor in minors:
+        name = f"gates_{'enabled' if minor < 36 else 'disabled'}_in_1_{minor}"
+        steps.append(harness.named(name, lambda minor=minor: test.gates(minor, minor < 36)))
+    if not test.upstream:
+        steps.append(test.bad_flags_are_refused)
     return harness.run_steps("emulated_versions", steps, test.cluster)
 
 
