@@ -24,7 +24,7 @@ std::vector<client::Write> batch_of(int begin, bool bind) {
     client::Write w;
     const std::string name = "p" + std::to_string(i);
     w.object = bind ? binding : pod;
-    if (!bind) w.object.member("metadata").set("name", name);
+    w.object.member("metadata").set("name", name);
     w.ref = client::resources::kPods.in("default");
     if (bind) w.ref = w.ref.at("default", name).sub("binding");
     writes.push_back(std::move(w));
