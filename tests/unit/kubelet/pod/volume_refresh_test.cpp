@@ -1,5 +1,7 @@
+#include "skiff/api/emulation.hpp"
 #include "skiff/api/views/certificates.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/base/scope_exit.hpp"
 #include "skiff/client/resource.hpp"
 #include "unit/kubelet/pod/worker_fixture.hpp"
 
@@ -111,6 +113,8 @@ TEST_CASE("a token is renewed once after a suspend or a clock step") {
 }
 
 TEST_CASE("a pod certificate is renewed with a new key, and kept until the signer answers") {
+  REQUIRE(api::emulate({.release = {37}}).has_value());
+  const ScopeExit restore([] { CHECK(api::emulate({}).has_value()); });
   Node node("{serviceAccountName: sa, containers: [{name: a, " + kDemo + R"(}], volumes: [{name: v,
       projected: {sources: [{podCertificate: {signerName: a.io/s, keyType: ED25519, keyPath: key,
                                               certificateChainPath: chain}}]}}]})");
