@@ -182,6 +182,8 @@ void RuntimeImpl::record_running(const Message& m) {
   auto it = containers_.find(std::string(m.text(Tag::container)));
   if (it == containers_.end()) return;
   ContainerStatus& s = it->second->status;
+  // An exit that arrives together with the list is handled first, although it is newer.
+  if (s.state == ContainerState::exited) return;
   s.state = ContainerState::running;
   s.pid = static_cast<int>(m.number(Tag::pid));
   s.started_at = WallTime{std::chrono::microseconds(m.number(Tag::started_at) / 1000)};
