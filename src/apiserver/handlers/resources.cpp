@@ -163,6 +163,8 @@ Result<std::string> manager_of(const http::Request& request, std::string_view op
   return out;
 }
 
+}  // namespace
+
 Result<registry::WriteContext> write_context(Context& c, std::string_view options_kind) {
   registry::WriteContext w;
   w.user = c.user;
@@ -175,8 +177,6 @@ Result<registry::WriteContext> write_context(Context& c, std::string_view option
             parse_validation(c.request.query.get("fieldValidation"), options_kind));
   return w;
 }
-
-}  // namespace
 
 Task<Result<http::Response>> ResourceHandler::read(Context* c) {
   SKIFF_CO_TRY(const ResponseFormat format, response_format(*c, env_.clock->wall()));

@@ -23,4 +23,7 @@ class ResourceHandler {
   HistoryAccess& history_access_;
 };
 
+// The user and the query options of a write. `options_kind` names the options in errors.
+Result<registry::WriteContext> write_context(Context& c, std::string_view options_kind);
+
 }  // namespace skiff::apiserver

@@ -3,12 +3,14 @@
 #include "access/state.hpp"
 #include "common/user_info.hpp"
 #include "handlers/encoding.hpp"
+#include "handlers/resources.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/authentication.hpp"
 #include "skiff/api/editors/authorization.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/null_fields.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/registry/decode_request.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -42,6 +44,12 @@ std::string field_selector_text(auto selector) {
   return out.to_string();
 }
 
+void check_selector(api::FieldErrors& problems, const std::string& path, auto selector) {
+  if (!selector.is_set() || selector.raw_selector().empty() != selector.requirements().empty())
+    return;
+  problems.invalid(path, selector.json(), "must have either rawSelector or requirements");
+}
+
 // Converts spec.resourceAttributes or spec.nonResourceAttributes to authorizer attributes.
 Result<Attributes> attributes_of(authorizationv1::SubjectAccessReviewSpec spec,
                                  std::string_view kind) {
@@ -62,6 +70,10 @@ Result<Attributes> attributes_of(authorizationv1::SubjectAccessReviewSpec spec,
     a.verb = n.verb();
     return a;
   }
+  api::FieldErrors problems;
+  check_selector(problems, "spec.resourceAttributes.labelSelector", r.label_selector());
+  check_selector(problems, "spec.resourceAttributes.fieldSelector", r.field_selector());
+  if (!problems.empty()) return problems.to_error("authorization.k8s.io", kind, "");
   a.verb = r.verb();
   a.group = r.group();
   a.resource = r.resource();
@@ -184,20 +196,12 @@ Task<Result<http::Response>> ReviewHandler::serve(Context* context) {
   }
   SKIFF_CO_TRY(const Form form, negotiate(c.request, false, true));
   Value doc;
+  SKIFF_CO_TRY(registry::WriteContext options, write_context(c, "CreateOptions"));
   Task<Result<void>> decoding = process_body(context, [&]() -> Result<void> {
-    std::vector<std::string> duplicates;
-    SKIFF_TRY(doc, parse_body(c.request, c.resource->kind, &duplicates));
-    if (doc.is_object()) return api::decode(*c.resource->type, doc, nullptr);
-    return bad_request("the object provided is unrecognized (must be of type " +
-                       std::string(c.resource->kind) + ")");
+    SKIFF_TRY(doc, parse_body(c.request, c.resource->kind, &options.duplicate_fields));
+    return registry::decode_request(target_of(c), doc, options);
   });
   SKIFF_CO_CHECK(co_await std::move(decoding));
-  const auto object = api::edit<metav1::PartialObjectMetadata>(doc);
-  object.set_kind(c.resource->kind);
-  object.set_api_version(
-      api::GroupVersion{std::string(c.resource->group), std::string(c.resource->version)}
-          .to_string());
-  object.metadata();  // clients expect the field
   const std::string_view kind = c.resource->kind;
   Result<Value> with_status = Error{};
   if (kind == "TokenReview") {

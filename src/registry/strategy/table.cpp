@@ -185,9 +185,7 @@ void add_workloads(std::vector<Strategy>& rows) {
                                     R"({"currentMetrics":null,"desiredReplicas":0})");
   autoscaler.has_generation = api::feature_enabled("HPAGeneration");
   rows.push_back(autoscaler);
-  Strategy budget = with_generation("policy", "poddisruptionbudgets", kBudgetStatus);
-  budget.needs_resource_version = true;
-  rows.push_back(budget);
+  rows.push_back(with_generation("policy", "poddisruptionbudgets", kBudgetStatus));
   Strategy priority = with_generation("scheduling.k8s.io", "priorityclasses");
   priority.raises_generation = [](const Value&, const Value&, bool) { return false; };
   priority.check_delete = kinds::check_priority_class_delete;
@@ -229,18 +227,14 @@ void add_others(std::vector<Strategy>& rows) {
       with_generation("flowcontrol.apiserver.k8s.io", "prioritylevelconfigurations", "{}"));
   Strategy crd = with_generation("apiextensions.k8s.io", "customresourcedefinitions",
                                  R"({"acceptedNames":{"kind":"","plural":""},"conditions":[]})");
-  crd.needs_resource_version = true;
   crd.on_create = kinds::crd_create;
   crd.on_update = kinds::crd_update;
   crd.on_delete = kinds::crd_delete;
   rows.push_back(crd);
   Strategy api_service = with_status("apiregistration.k8s.io", "apiservices", "{}");
-  api_service.needs_resource_version = true;
   api_service.on_create = kinds::api_service_create;
   rows.push_back(api_service);
-  Strategy migration = with_status("storagemigration.k8s.io", "storageversionmigrations", "{}");
-  migration.needs_resource_version = true;
-  rows.push_back(migration);
+  rows.push_back(with_status("storagemigration.k8s.io", "storageversionmigrations", "{}"));
   for (const std::string_view plural : {"csinodes", "csidrivers", "storageclasses"}) {
     Strategy s = row("storage.k8s.io", plural);
     s.returns_deleted = true;
@@ -261,11 +255,7 @@ void add_certificates(std::vector<Strategy>& rows) {
   csr.on_update = kinds::csr_update;
   csr.on_status = kinds::csr_status;
   rows.push_back(csr);
-  for (Strategy s : {row("certificates.k8s.io", "clustertrustbundles"),
-                     with_status("certificates.k8s.io", "podcertificaterequests", "{}")}) {
-    s.needs_resource_version = true;
-    rows.push_back(s);
-  }
+  rows.push_back(with_status("certificates.k8s.io", "podcertificaterequests", "{}"));
 }
 
 void add_devices(std::vector<Strategy>& rows) {
@@ -279,7 +269,6 @@ void add_devices(std::vector<Strategy>& rows) {
   slice.on_create = devices::slice_create;
   slice.on_update = devices::slice_update;
   Strategy rule = with_generation(kGroup, "devicetaintrules", "{}");
-  rule.needs_resource_version = true;
   rule.on_create = devices::taint_rule_create;
   rule.on_update = devices::taint_rule_update;
   for (Strategy s :
@@ -288,6 +277,29 @@ void add_devices(std::vector<Strategy>& rows) {
     rows.push_back(s);
   }
 }
+
+// The kinds whose updates must name a resourceVersion.
+constexpr std::pair<std::string_view, std::string_view> kConditionalUpdates[] = {
+    {"admissionregistration.k8s.io", "mutatingadmissionpolicies"},
+    {"admissionregistration.k8s.io", "mutatingadmissionpolicybindings"},
+    {"admissionregistration.k8s.io", "mutatingwebhookconfigurations"},
+    {"admissionregistration.k8s.io", "validatingadmissionpolicies"},
+    {"admissionregistration.k8s.io", "validatingadmissionpolicybindings"},
+    {"admissionregistration.k8s.io", "validatingwebhookconfigurations"},
+    {"apiextensions.k8s.io", "customresourcedefinitions"},
+    {"apiregistration.k8s.io", "apiservices"},
+    {"certificates.k8s.io", "clustertrustbundles"},
+    {"certificates.k8s.io", "podcertificaterequests"},
+    {"coordination.k8s.io", "leases"},
+    {"node.k8s.io", "runtimeclasses"},
+    {"policy", "poddisruptionbudgets"},
+    {"resource.k8s.io", "devicetaintrules"},
+    {"storage.k8s.io", "csidrivers"},
+    {"storage.k8s.io", "csinodes"},
+    {"storage.k8s.io", "csistoragecapacities"},
+    {"storage.k8s.io", "volumeattachments"},
+    {"storagemigration.k8s.io", "storageversionmigrations"},
+};
 
 std::map<std::pair<std::string_view, std::string_view>, Strategy> make_table() {
   std::vector<Strategy> rows;
@@ -298,6 +310,8 @@ std::map<std::pair<std::string_view, std::string_view>, Strategy> make_table() {
   add_devices(rows);
   std::map<std::pair<std::string_view, std::string_view>, Strategy> table;
   for (const Strategy& s : rows) table.emplace(std::pair(s.group, s.plural), s);
+  for (const auto& key : kConditionalUpdates)
+    table.try_emplace(key, row(key.first, key.second)).first->second.needs_resource_version = true;
   return table;
 }
 

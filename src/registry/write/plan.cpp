@@ -15,6 +15,7 @@
 #include "skiff/base/offload.hpp"
 #include "skiff/base/step_limit.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/registry/decode_request.hpp"
 #include "skiff/wellknown/local_path_class.hpp"
 #include "storage/conversion.hpp"
 #include "storage/decode_offloaded.hpp"
@@ -243,6 +244,10 @@ Result<void> read_document(const Target& target, const api::Type& type, Value& d
                   ") does not match the namespace on the request (" + target.ns + ")");
   }
   return {};
+}
+
+Result<void> decode_request(const Target& target, Value& doc, const WriteContext& context) {
+  return read_document(target, *target.resource->type, doc, context);
 }
 
 Result<void> set_defaults(const api::Resource& resource, Value& doc) {

@@ -65,14 +65,16 @@ Graceful start_grace(Call& call, const Strategy& strategy, const DeleteOptions& 
                      Value& doc) {
   if (!strategy.grace_period) return Graceful::no;
   const auto metadata = edit_metadata(doc);
-  const auto& requested = options.grace_period_seconds;
+  std::optional<std::int64_t> requested = options.grace_period_seconds;
+  // Only 0 deletes an object without waiting for it to stop.
+  if (requested && *requested < 0) requested = 1;
   if (metadata.view().has_deletion_timestamp()) {
     if (!metadata.view().has_deletion_grace_period_seconds()) return Graceful::no;
     const std::int64_t current = metadata.view().deletion_grace_period_seconds();
     // A deletion under way may only become faster.
     if (!requested || *requested >= current) return Graceful::pending;
     const auto deadline = parse_time(metadata.view().deletion_timestamp());
-    const std::int64_t seconds = std::max<std::int64_t>(*requested, 0);
+    const std::int64_t seconds = *requested;
     const auto shift = clamped_seconds(seconds) - clamped_seconds(current);
     if (deadline) metadata.set_deletion_timestamp(format_time(*deadline + shift));
     metadata.set_deletion_grace_period_seconds(seconds);

@@ -112,6 +112,8 @@ Result<void> apply_scale(const Core& core, const Target& target, const WriteCont
   if (scale.kind() != "Scale" || scale.api_version() != "autoscaling/v1") {
     return bad_request("an apply to the subresource scale needs a Scale of autoscaling/v1");
   }
+  if (!scale.name().empty()) SKIFF_CHECK(check_name(target, request));
+  SKIFF_CHECK(check_version(served, request, object_of(plan.replaces)->root(), plan));
   const api::GroupVersion version{std::string(served.group), std::string(served.version)};
   Value config;
   api::edit<api::metav1::PartialObjectMetadata>(config)

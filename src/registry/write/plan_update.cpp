@@ -280,8 +280,9 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
 // Some kinds do not allow an update without a precondition.
 Result<void> check_has_version(const Target& target, const Value& doc) {
   const api::Resource& served = *target.resource;
+  const std::string& version = api::object_meta(doc).resource_version();
   if (!strategy_of(keys::stored(served)).needs_resource_version || target.subresource == "scale" ||
-      !api::object_meta(doc).resource_version().empty()) {
+      (!version.empty() && version != "0")) {
     return {};
   }
   SKIFF_CHECK(check_name(target, doc));  // is reported first

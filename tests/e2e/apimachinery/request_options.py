@@ -15,6 +15,7 @@ CORE = "/api/v1/namespaces/default/"
 MAPS, POD, TOKEN = CORE + "configmaps", CORE + "pods/a", CORE + "serviceaccounts/default/token"
 BOATS = "/apis/x.io/v1/namespaces/default/boats"
 TYPES = {MAPS: {"apiVersion": "v1", "kind": "ConfigMap"}, BOATS: {"apiVersion": "x.io/v1", "kind": "Boat"}}
+POD_SPEC = {"containers": [{"name": "a", "image": "a"}]}
 APPLY, JSON_PATCH = ({"Content-Type": "application/" + kind} for kind in ("apply-patch+yaml", "json-patch+json"))
 # Upstream answers 500 if it cannot decode DeleteOptions.
 UNDECODABLE = 500 if isinstance(cluster, upstream.UpstreamCluster) else 400
@@ -38,7 +39,7 @@ def start():
     cluster.expect(201, "POST", definitions, {**named("boats.x.io"), "spec": spec})
     wait_for("the CRD", lambda: cluster.request("GET", BOATS)[0] == 200)
     cluster.expect(201, "POST", CORE + "serviceaccounts", named("default"))
-    cluster.expect(201, "POST", CORE + "pods", {**named("a"), "spec": {"containers": [{"name": "a", "image": "a"}]}})
+    cluster.expect(201, "POST", CORE + "pods", {**named("a"), "spec": POD_SPEC})
     for collection, kind in TYPES.items():
         cluster.expect(201, "POST", collection, {**kind, **named("a", labels={"a": "b"})})
 
@@ -110,6 +111,60 @@ def a_custom_resource_names_its_kind_and_version():
         cluster.expect(400, "PUT", path, {**TYPES[BOATS], **named("b")})
 
 
+def some_updates_need_a_resource_version():
+    """Otherwise, two candidates could both take a Lease."""
+    for collection, fields in (
+        ("coordination.k8s.io/v1/namespaces/default/leases", {}),
+        ("admissionregistration.k8s.io/v1/validatingwebhookconfigurations", {}),
+        ("node.k8s.io/v1/runtimeclasses", {"handler": "a"}),
+        ("storage.k8s.io/v1/csidrivers", {}),
+        ("storage.k8s.io/v1/csinodes", {}),
+    ):
+        stored = cluster.expect(201, "POST", "/apis/" + collection, {**named("a"), **fields})
+        for body in named("a"), named("a", resourceVersion="0"):
+            cluster.expect(422, "PUT", f"/apis/{collection}/a", {**body, **fields})
+        cluster.expect(200, "PUT", f"/apis/{collection}/a", stored)
+
+
+def an_applied_scale_has_preconditions():
+    deployments = "/apis/apps/v1/namespaces/default/deployments"
+    template = {"metadata": {"labels": {"a": "b"}}, "spec": POD_SPEC}
+    spec = {"selector": {"matchLabels": {"a": "b"}}, "template": template}
+    stored = cluster.expect(201, "POST", deployments, {**named("a"), "spec": spec})["metadata"]
+    current = named("a", uid=stored["uid"], resourceVersion=stored["resourceVersion"])
+    scale = {"apiVersion": "autoscaling/v1", "kind": "Scale", "spec": {"replicas": 2}}
+    for status, body in (
+        (409, named("a", resourceVersion="1")),
+        (409, named("a", uid="b")),
+        (400, named("b")),
+        (200, current),
+    ):
+        cluster.expect(
+            status, "PATCH", deployments + "/a/scale?fieldManager=a&force=1", {**scale, **body}, headers=APPLY
+        )
+
+
+def a_negative_grace_period_does_not_force_a_deletion():
+    cluster.expect(201, "POST", CORE + "pods", {**named("bound"), "spec": {**POD_SPEC, "nodeName": "node"}})
+    for seconds in 30, -1, -1:
+        cluster.expect(200, "DELETE", CORE + "pods/bound", {"gracePeriodSeconds": seconds})
+    metadata = cluster.expect(200, "GET", CORE + "pods/bound")["metadata"]
+    check(metadata["deletionGracePeriodSeconds"] == 1, metadata)
+
+
+def reviews_are_decoded():
+    path = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
+    spec = {"user": "a", "resourceAttributes": {"verb": "list", "resource": "pods"}}
+    for names in {"kind": "TokenReview"}, {"apiVersion": "authorization.k8s.io/v1beta1"}:
+        cluster.expect(400, "POST", path, {**names, "spec": spec})
+    misspelled = {"spec": {**spec, "group": ["system:masters"]}}
+    cluster.expect(400, "POST", path + "?fieldValidation=Strict", misspelled)
+    check(not cluster.expect(201, "POST", path, misspelled)["status"]["allowed"] and cluster.warnings, "no warning")
+    for selector in {}, {"rawSelector": "a=b", "requirements": [{"key": "a", "operator": "Exists"}]}:
+        attributes = {**spec["resourceAttributes"], "labelSelector": selector}
+        cluster.expect(422, "POST", path, {"spec": {**spec, "resourceAttributes": attributes}})
+
+
 def new_objects():
     for collection, kind in TYPES.items():
         metadata = cluster.expect(201, "POST", collection + "?dryRun=All", {**kind, **named("b")})["metadata"]
@@ -156,6 +211,10 @@ sys.exit(
             a_refused_eviction_or_binding_has_no_effect,
             a_malformed_request_gets_no_token,
             a_custom_resource_names_its_kind_and_version,
+            some_updates_need_a_resource_version,
+            an_applied_scale_has_preconditions,
+            a_negative_grace_period_does_not_force_a_deletion,
+            reviews_are_decoded,
             new_objects,
             json_patches,
             reads,
