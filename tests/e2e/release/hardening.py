@@ -32,7 +32,10 @@ def the_binary_is_a_static_pie():
         check(re.search(r"Type:\s+DYN", elf), f"{program} is not position-independent")
         check("INTERP" not in elf and "NEEDED" not in elf, f"{program} depends on shared libraries")
         check("GNU_RELRO" in elf and "NOW" in elf, f"the relocations of {program} stay writable")
-        check(re.search(r"GNU_STACK.* RW ", elf) and " RWE " not in elf, f"a segment of {program} is writable and executable")
+        check(
+            re.search(r"GNU_STACK.* RW ", elf) and " RWE " not in elf,
+            f"a segment of {program} is writable and executable",
+        )
 
 
 def all_code_is_compiled_with_checks():
