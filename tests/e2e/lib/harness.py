@@ -365,10 +365,12 @@ class Cluster:
 
     def remove(self):
         """Ends what is left, by pid, and removes every file and mount."""
-        self.stop()
-        end_pods(self.state)
-        remove_files(self.state, self.data)
-        self.log.close()
+        try:
+            self.stop()
+        finally:
+            end_pods(self.state)
+            remove_files(self.state, self.data)
+            self.log.close()
 
 
 def metric_value(text, name, *labels):
