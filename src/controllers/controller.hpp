@@ -1,4 +1,4 @@
-// The factories of the built-in controllers, and the names that all of them use.
+// The factories of most built-in controllers, and the aliases that all of them use.
 #pragma once
 
 #include <memory>

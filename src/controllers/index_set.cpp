@@ -67,7 +67,7 @@ std::int64_t IndexSet::size() const {
   return sum;
 }
 
-std::int64_t IndexSet::common(const IndexSet& other) const {
+std::int64_t IndexSet::intersection_size(const IndexSet& other) const {
   std::int64_t sum = 0;
   auto a = intervals_.begin();
   auto b = other.intervals_.begin();
@@ -81,7 +81,7 @@ std::int64_t IndexSet::common(const IndexSet& other) const {
 std::int64_t IndexSet::count(std::int64_t first, std::int64_t end) const {
   IndexSet range;
   if (first < end) range.insert(first, end - 1);
-  return common(range);
+  return intersection_size(range);
 }
 
 std::optional<std::int64_t> IndexSet::last_below(std::int64_t end) const {

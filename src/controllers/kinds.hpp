@@ -11,7 +11,7 @@ class Kinds {
   // The informer must outlive this, and must not have been started yet.
   explicit Kinds(client::TypedInformer<Crd> definitions);
 
-  // Without namespace and name. not_found when nothing serves it.
+  // The result has no namespace or name. Fails with not_found if the kind is not served.
   Result<Ref> find(const std::string& api_version, const std::string& kind) const;
 
  private:

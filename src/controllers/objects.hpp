@@ -62,8 +62,8 @@ std::int64_t replicas_or_default(Spec spec) {
 Document<metav1::OwnerReference> controller_reference(api::ObjectView owner);
 bool controlled_by(api::ObjectView object, std::string_view uid);
 
-// An IntOrString of which percentages are of `total`; null gives `fallback`. Text that is neither a
-// number nor a percentage counts as 0, as upstream's resolving does after validation.
+// Resolves an IntOrString, with percentages relative to `total`; null gives `fallback`. Text that
+// is neither a number nor a percentage counts as 0.
 std::int64_t int_or_percent(const Value& value, std::int64_t total, bool round_up,
                             std::int64_t fallback);
 

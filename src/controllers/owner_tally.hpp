@@ -93,9 +93,9 @@ class OwnerTallies {
     co_return tally;
   }
 
-  // Also adopts and releases pods. If it adopts any, the result is a copy that includes them,
+  // Also adopts and releases pods. The result is then a copy that includes the adopted ones,
   // because the original must not get ahead of the cache.
-  Task<Result<TallyPtr>> claimed(OwnerPtr owner, Outcome* outcome) {
+  Task<Result<TallyPtr>> claim_pods(OwnerPtr owner, Outcome* outcome) {
     SKIFF_CO_TRY(const TallyPtr tally, co_await current(owner));
     const std::vector<PodPtr> candidates = tally->to_claim();
     if (candidates.empty()) co_return tally;

@@ -18,7 +18,7 @@ class ScanCounter {
  public:
   ScanCounter(const Env& env, std::string controller);
 
-  // Counts `objects`. If it returns true, the caller must yield().
+  // Counts `objects`. Returns true when a caller that can suspend should yield().
   bool examine(std::size_t objects = 1);
 
  private:

@@ -32,7 +32,6 @@ OTHERS = (
     "kubelet/devices/device_plugins_checkpoint.cpp",
     "kubelet/devices/resource_claims_checkpoint.cpp",  # node checkpoints
     "controllers/autoscaling/adapter_metrics.",  # custom.metrics.k8s.io and external.metrics.k8s.io
-    "controllers/apimachinery/storage_migration.",  # configs/storage-migration.yaml
     "simulated/rules.cpp",  # rules for simulated pods
     "simulated/scenario.cpp",  # the scenario of skiff sim
     "scheduler/configuration.cpp",  # KubeSchedulerConfiguration

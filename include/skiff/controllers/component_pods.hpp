@@ -1,5 +1,5 @@
-// Static pods in kube-system that lend their network to components of the node, so that a CNI
-// plugin's NetworkPolicies can select these. See docs/decisions/0078-component-pods.md.
+// Static pods in kube-system in whose network namespaces components of the node listen, so that a
+// CNI plugin's NetworkPolicies can select them. See docs/decisions/0078-component-pods.md.
 #pragma once
 
 #include <string>
@@ -19,7 +19,7 @@ class ComponentPods {
 
   virtual ~ComponentPods() = default;
   // Call from a node controller's constructor. A name that was added before returns the same
-  // namespace, which outlives the controller.
+  // network namespace, which outlives the controller.
   virtual sys::PodNamespace& add(const Spec& spec) = 0;
 };
 

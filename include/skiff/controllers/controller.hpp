@@ -74,7 +74,7 @@ std::unique_ptr<Controller> make_controller(Args&&... args) {
   return std::make_unique<Adapter>(std::forward<Args>(args)...);
 }
 
-// A controller that is not built in.
+// The name, identity and factory of a controller.
 struct ControllerDescriptor {
   std::string name;  // of its supervised component, and the source of its Events
   // Its ServiceAccount in kube-system, which has only the permissions that RBAC grants to it.

@@ -1,5 +1,5 @@
-// The built-in controllers (upstream: kube-controller-manager). Each consists of a pure plan() over
-// cached objects and a thin reconcile() that reads, plans and writes. None polls.
+// The built-in controllers (upstream: kube-controller-manager). Most consist of a pure planning
+// function over cached objects and a thin reconcile() that reads, plans and writes.
 //
 // They use only client::Client, so the same code runs in the server process and against a remote
 // server. There is no leader election here: the caller must run only one instance.
@@ -36,8 +36,8 @@ struct Options {
   // The CA that signs approved CertificateSigningRequests. If unset, none are signed.
   std::optional<pki::CertificateAuthority> authority;
   // The pod CIDR, or one per IP family, comma-separated. Each node gets a subnet of
-  // `node_cidr_length`, or /64 for IPv6; if that prefix is not longer than the cluster's, all nodes
-  // share the range. With any other value, no node CIDRs are allocated.
+  // `node_cidr_length`, or /64 for IPv6; if that prefix is not longer than the cluster's, one node
+  // gets the whole range. If it is empty or invalid, no node CIDRs are allocated.
   std::string cluster_cidr;
   std::uint8_t node_cidr_length = 24;
   // Cluster IPs of the Service kube-system/kube-dns, one per family, comma-separated. Empty if the
@@ -59,7 +59,7 @@ struct Options {
 };
 
 // Returns the client for a controller's ServiceAccount in kube-system, such as
-// "deployment-controller". Each controller has its own least-privilege account.
+// "deployment-controller". Each account has only the permissions that its controllers need.
 using ClientOf = std::function<client::Client&(const std::string& account)>;
 
 class Controllers {
@@ -73,7 +73,7 @@ class Controllers {
   // Spawns every enabled controller in `group`; they end when it is cancelled. Call once.
   void start(TaskGroup& group);
 
-  // The controllers this build has, sorted: what Options::disabled may name.
+  // The names of the built-in controllers, for Options::disabled.
   static std::vector<std::string_view> names();
 
  private:

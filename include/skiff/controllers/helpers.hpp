@@ -10,7 +10,7 @@ namespace skiff::controllers {
 // An owner reference with controller and blockOwnerDeletion set.
 api::Value controller_reference(const api::Object& owner);
 
-// JSON with members sorted and nulls left out.
+// For hashes and keys: sorts members and omits null ones. Unlike JSON, it has trailing commas.
 void append_canonical_json(std::string& out, const api::Value& value);
 
 }  // namespace skiff::controllers

@@ -21,7 +21,7 @@ bool is_built_in(const std::string& name) {
 }
 
 // "v1.example.com" of every version that the definition serves.
-std::vector<std::string> served_by(Crd definition) {
+std::vector<std::string> api_service_names(Crd definition) {
   std::vector<std::string> out;
   for (const auto version : definition.spec().versions()) {
     if (version.served()) out.push_back(version.name() + "." + definition.spec().group());
@@ -35,7 +35,7 @@ class ApiServiceRegistration final : public LoopController {
       : LoopController(context),
         api_services_(resource<APIService>()),
         definitions_(resource<Crd>()) {
-    definitions_.add_index(kByGroupVersion, served_by);
+    definitions_.add_index(kByGroupVersion, api_service_names);
   }
 
   std::string_view name() const override { return "apiservice-registration"; }
@@ -46,7 +46,7 @@ class ApiServiceRegistration final : public LoopController {
     });
     definitions_.add_handler([&queue](const auto& previous, const auto& current) {
       for (const auto& definition : {previous, current}) {
-        for (std::string& service : served_by(*definition)) queue.add({"", std::move(service)});
+        for (std::string& service : api_service_names(*definition)) queue.add({"", std::move(service)});
       }
     });
   }

@@ -23,7 +23,7 @@ Document<APIService> custom_api_service(const std::string& name);
 // the automanaged label are left alone.
 Registration plan_registration(APIService present, APIService desired, bool served);
 
-// The Available condition of an APIService, as far as the cluster's objects tell.
+// The Available condition of an APIService, before its endpoints are probed.
 struct Availability {
   bool available = false;
   std::string reason;

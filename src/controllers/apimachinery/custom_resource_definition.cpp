@@ -36,7 +36,7 @@ Document<apiextensionsv1::CustomResourceDefinitionStatus> naming_status(Crd defi
                                                                         WallTime now) {
   const CrdNames desired = definition.spec().names();
   const CrdNames previous = definition.status().accepted_names();
-  std::string_view conflict;  // the reason of the last one
+  std::string_view conflict;  // the reason of the last conflict
   std::string message = "no conflicts found";
   const auto is_free = [&](const std::string& name, bool already_accepted,
                            const NamesInUse::Names& used, std::string_view reason) {

@@ -99,22 +99,22 @@ void set_rules(Editor<flowcontrolv1::PolicyRulesWithSubjects> rules, const Schem
     set_subject(rules.subjects().add(), text);
   }
   for (const std::string_view text : split_nonempty(schema.resources, ";")) {
-    const auto words = split_nonempty(text, " ");
+    const auto fields = split_nonempty(text, " ");
     rules.resource_rules()
         .add()
-        .set_verbs(split_names(words[0]))
-        .set_api_groups(split_names(words[1]))
-        .set_resources(split_names(words[2]))
-        .set_cluster_scope(omit_empty(words[3] == "c"))
+        .set_verbs(split_names(fields[0]))
+        .set_api_groups(split_names(fields[1]))
+        .set_resources(split_names(fields[2]))
+        .set_cluster_scope(omit_empty(fields[3] == "c"))
         .namespaces()
         .add("*");
   }
   if (schema.paths.empty()) return;
-  const auto words = split_nonempty(schema.paths, " ");
+  const auto fields = split_nonempty(schema.paths, " ");
   rules.non_resource_rules()
       .add()
-      .set_verbs(split_names(words[0]))
-      .set_non_resource_urls(split_names(words[1]));
+      .set_verbs(split_names(fields[0]))
+      .set_non_resource_urls(split_names(fields[1]));
 }
 
 // Without the annotation, an object that a user has modified is not updated automatically.

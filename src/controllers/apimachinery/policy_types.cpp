@@ -124,7 +124,7 @@ Variables variables_for(ValidatingAdmissionPolicy policy, const TypePtr& type, c
     }
     out.emplace("params", params ? params : plain_type(Type::Kind::dyn));
   }
-  // Each may use those before it.
+  // Each variable may refer to the earlier ones.
   out.emplace("variables", object_type("kubernetes.variables", {}));
   std::map<std::string, TypePtr, std::less<>> fields;
   for (const auto variable : policy.spec().variables()) {

@@ -22,7 +22,7 @@ struct NamedType {
   std::string kind;
   api::cel::TypePtr type;
 };
-// The kind of a resource, or (with `kind`) of that name; a null type when there is none.
+// Looks a type up by `kind`, or by `resource` if `kind` is empty. Its `type` is null if not found.
 using FindType = std::function<NamedType(const std::string& group, const std::string& version,
                                          const std::string& resource, const std::string& kind)>;
 

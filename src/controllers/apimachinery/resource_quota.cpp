@@ -24,7 +24,7 @@ class ResourceQuotaController final : public LoopController {
         device_classes_(resource<api::resourcev1::DeviceClass>()) {
     // Other controllers watch these anyway. Further kinds are watched once a quota names them.
     for (const Ref& ref : {resources::kPods, resources::kServices, resources::kResourceQuotas}) {
-      follow(informer(ref));
+      track_usage(informer(ref));
     }
   }
 
@@ -56,7 +56,7 @@ class ResourceQuotaController final : public LoopController {
 
  private:
   // Updates the usage totals from the informer's events.
-  void follow(Informer& source);
+  void track_usage(Informer& source);
   void changed(const GroupResource& kind, const ObjectPtr& previous, const ObjectPtr& current);
   void crd_changed(Crd definition, bool deleted);
   std::optional<Ref> ref_of(const GroupResource& kind) const;
@@ -66,7 +66,7 @@ class ResourceQuotaController final : public LoopController {
   QuotaTally count(const std::string& ns, corev1::ResourceQuotaSpec spec) const;
   void add_claimed_devices(const std::string& ns, api::ResourceList& used) const;
 
-  // The cache of a kind that no other controller watches. It is closed with the last quota that
+  // An informer that this controller starts for one kind. It is closed with the last quota that
   // names the kind, or with its CRD.
   struct OwnSource {
     OwnSource(const Context& context, const Ref& ref)
@@ -91,7 +91,7 @@ class ResourceQuotaController final : public LoopController {
   std::map<NamespacedName, QuotaTally> tallies_;
 };
 
-void ResourceQuotaController::follow(Informer& source) {
+void ResourceQuotaController::track_usage(Informer& source) {
   const GroupResource kind{source.ref().group, source.ref().resource};
   sources_[kind] = &source;
   source.add_handler([this, kind](const ObjectPtr& previous, const ObjectPtr& current) {
@@ -177,7 +177,7 @@ Task<void> ResourceQuotaController::open_sources(std::set<GroupResource> kinds) 
     if (const auto ref = ref_of(kind); ref && !sources_.contains(kind)) {
       const auto own = std::make_shared<OwnSource>(context_, *ref);
       own_sources_[kind] = own;
-      follow(own->informer);
+      track_usage(own->informer);
       group_->spawn("quotas of " + kind.resource, run(own));
     }
     const auto source = sources_.find(kind);

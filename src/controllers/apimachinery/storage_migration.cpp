@@ -3,7 +3,7 @@
 #include "custom_resources.hpp"
 #include "live_read.hpp"
 #include "skiff/api/editors/apiextensions.hpp"
-#include "skiff/api/editors/common.hpp"
+#include "skiff/api/editors/storagemigration.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/schema.hpp"
 
@@ -19,14 +19,8 @@ Ref migrations_ref() {
   return {"storagemigration.k8s.io", version, "storageversionmigrations", "", "", ""};
 }
 
-// Before 1.37, the kind is defined by a CRD.
-struct Migration : api::commonv1::Object {
-  using Object::Object;
-  api::GroupResource resource() const {
-    const Value& resource = json()["spec"]["resource"];
-    return {resource["group"].as_string(), resource["resource"].as_string()};
-  }
-};
+// Before 1.37, a CRD with the same fields defines the kind.
+using Migration = api::storagemigrationv1::StorageVersionMigration;
 
 // The status of a definition whose objects are all in its storage version.
 Document<apiextensionsv1::CustomResourceDefinitionStatus> migrated_status(Crd definition) {
@@ -88,7 +82,8 @@ Task<Result<Outcome>> MigrationController::reconcile(NamespacedName key) {
   Document status(migration->status());
   const bool running = api::is_condition_true(*migration, "Running");
   if (running) {
-    auto run = migrate(migration->resource());
+    const metav1::GroupResource target = migration->spec().resource();
+    auto run = migrate(api::GroupResource{target.group(), target.resource()});
     const Result<void> done = co_await std::move(run);
     const Code code = done ? Code::invalid : done.error().code;
     const bool finished =
@@ -118,7 +113,7 @@ Task<Result<void>> MigrationController::migrate(api::GroupResource target) {
     co_return Error{Code::invalid, "this cluster does not store the resource " + key.name};
   }
   SKIFF_CO_CHECK(co_await rewrite_all(served->ref));
-  // A conflict, and so another round, if the definition has changed meanwhile.
+  // If the CRD has changed meanwhile, this fails with a conflict and the migration is repeated.
   Document status = migrated_status(*definition);
   SKIFF_CO_CHECK(co_await definitions_.uncached().update_status(definition, std::move(status)));
   co_return Result<void>();

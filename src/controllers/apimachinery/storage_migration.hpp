@@ -1,6 +1,6 @@
 // The StorageVersionMigration controller (KEP-4192): rewrites every object of a resource in the
-// current storage version. As upstream, the kind is not served by default;
-// configs/storage-migration.yaml defines it.
+// current storage version. Before 1.37, the kind is not built in; configs/storage-migration.yaml
+// defines it.
 #pragma once
 
 #include "controller.hpp"

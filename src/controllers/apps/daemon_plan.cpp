@@ -179,24 +179,24 @@ DaemonPlanner::UpdatedAndOld DaemonPlanner::pods_by_revision(const NodePods& on_
 
 // Deletes as many old pods as maxUnavailable allows. sync_node() creates their replacements.
 void DaemonPlanner::update_within_unavailable() {
-  std::int64_t missing = 0;
+  std::int64_t unavailable = 0;
   std::vector<PodPtr> candidates;
   for (const NodePods& on_node : nodes_) {
     if (on_node.verdict != NodeFit::Verdict::run && on_node.pods.empty()) continue;
     const UpdatedAndOld pair = pods_by_revision(on_node);
     if (pair.too_many || !pair.current == !pair.old) {
-      ++missing;
+      ++unavailable;
     } else if (pair.current) {
-      if (!available(pair.current)) ++missing;
+      if (!available(pair.current)) ++unavailable;
     } else if (!available(pair.old)) {
       plan_.removed.push_back(pair.old);  // does not lower availability
-      ++missing;
+      ++unavailable;
     } else {
       candidates.push_back(pair.old);
     }
   }
   const auto allowed = static_cast<std::size_t>(
-      std::clamp<std::int64_t>(unavailable_allowed() - missing, 0, std::ssize(candidates)));
+      std::clamp<std::int64_t>(unavailable_allowed() - unavailable, 0, std::ssize(candidates)));
   plan_.removed.insert(plan_.removed.end(), candidates.begin(),
                        candidates.begin() + static_cast<std::ptrdiff_t>(allowed));
 }

@@ -107,7 +107,7 @@ Task<Result<Outcome>> DaemonSetController::reconcile(NamespacedName key) {
     tallies_.erase(key);
     co_return outcome;
   }
-  SKIFF_CO_TRY(const auto tally, co_await tallies_.claimed(set, &outcome));
+  SKIFF_CO_TRY(const auto tally, co_await tallies_.claim_pods(set, &outcome));
   DaemonSetSnapshot snapshot;
   snapshot.set = set;
   SKIFF_CO_TRY(const History history, co_await revisions_.sync(set, &outcome));
@@ -164,18 +164,18 @@ Duration DaemonSetController::failure_delay(const NamespacedName& set,
 
 void DaemonSetController::record_failures(const SetPtr& set, const DaemonPlan& plan) {
   if (plan.failed.empty()) return;
-  const TimePoint moment = context_.env.clock->now();
+  const TimePoint current_time = context_.env.clock->now();
   auto& nodes = failures_[set->key()];
   // Reset the backoff of nodes without recent failures.
   std::erase_if(nodes,
-                [&](const auto& f) { return moment > f.second.last + 2 * kMaxFailedPodDelay; });
+                [&](const auto& f) { return current_time > f.second.last + 2 * kMaxFailedPodDelay; });
   for (const PodPtr& pod : plan.failed) {
     const std::string node = target_node(*pod);
     event(*set, "Warning", "FailedDaemonPod",
           "Found failed daemon pod " + pod->key().to_string() + " on node " + node +
               ", will try to kill it");
     Failures& failures = nodes[node];
-    failures.last = moment;
+    failures.last = current_time;
     ++failures.count;
   }
 }

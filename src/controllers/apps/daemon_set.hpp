@@ -30,7 +30,7 @@ class NodeFit {
     keep,  // keep an existing pod, but do not create one
     run,
   };
-  // `spec`: of its pod template.
+  // `spec` is that of the DaemonSet's pod template.
   explicit NodeFit(corev1::PodSpec spec);
   Verdict operator()(corev1::Node node) const;
 

@@ -61,7 +61,7 @@ void DeploymentController::watch(WorkQueue& queue) {
   });
 }
 
-// Only the Recreate strategy needs pod events: it waits until all old pods are deleted.
+// Only the Recreate strategy needs pod events: it waits until all old pods have terminated.
 void DeploymentController::pod_stopped(corev1::Pod pod, WorkQueue& queue) const {
   const metav1::OwnerReference owner = api::controller_of(pod);
   if (owner.kind() != "ReplicaSet") return;

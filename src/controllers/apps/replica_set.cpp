@@ -57,17 +57,17 @@ Task<Result<Outcome>> ReplicaSetController::reconcile(NamespacedName key) {
     tallies_.erase(key);
     co_return outcome;
   }
-  SKIFF_CO_TRY(const TallyPtr claimed, co_await tallies_.claimed(set, &outcome));
+  SKIFF_CO_TRY(const TallyPtr tally, co_await tallies_.claim_pods(set, &outcome));
   PodsPerNode related;
-  if (claimed->counts(now()).replicas > replicas_or_default(set->spec())) {
+  if (tally->counts(now()).replicas > replicas_or_default(set->spec())) {
     related = co_await pods_of_siblings(set);
   }
-  const ReplicaCounts counts = claimed->counts(now());
+  const ReplicaCounts counts = tally->counts(now());
   const TimePoint counted = context_.env.clock->now();
   ReplicaFailure failure;
   if (!set->deleting()) {
     const Result<void> managed =
-        co_await manage_replicas(set, claimed, std::move(related), &outcome, &failure);
+        co_await manage_replicas(set, tally, std::move(related), &outcome, &failure);
     if (!managed) outcome.retry = managed.error();
   }
   if (!outcome.requeue_after && counts.next_available) {

@@ -32,7 +32,7 @@ class StatefulPlanner {
     }
     compute_status();
     plan_.waits_for_scheduler = headroom_ == 0 && pods_.counts().pods < replicas();
-    plan_.requeue_after = full() && headroom_ > 0 ? Duration{} : next_available;
+    plan_.requeue_after = at_creation_limit() && headroom_ > 0 ? Duration{} : next_available;
     return std::move(plan_);
   }
 
@@ -42,7 +42,7 @@ class StatefulPlanner {
   std::int64_t replicas() const { return end_ - start_; }
   bool rolling() const { return spec_.update_strategy().type() != "OnDelete"; }
   // Whether the plan may create no more pods.
-  bool full() const {
+  bool at_creation_limit() const {
     return memory_.exceeded() ||
            std::ssize(plan_.new_pods) >= std::min(kStatefulSetBurst, headroom_);
   }
@@ -53,7 +53,7 @@ class StatefulPlanner {
   void create(std::int64_t ordinal);
   bool add_missing_claims(std::int64_t ordinal);
   Next scale_down();
-  Next prepare_claims();
+  Next update_condemned_claims();
   Next remove_last();
   void roll_out();
   void remove(std::int64_t ordinal);
@@ -80,12 +80,12 @@ StatefulPlanner::Next StatefulPlanner::ensure_replicas() {
     const std::int64_t first = pods_.available().first_missing(start_);
     const Next repaired = repair_below(std::min(first + 1, end_));
     if (first >= end_) return repaired;
-    if (!pods_.present().contains(first) && !full()) create(first);
+    if (!pods_.present().contains(first) && !at_creation_limit()) create(first);
     return Next::stop;
   }
   const Next repaired = repair_below(end_);
   const IndexSet& present = pods_.present();
-  for (auto i = present.first_missing(start_); i < end_ && !full();
+  for (auto i = present.first_missing(start_); i < end_ && !at_creation_limit();
        i = present.first_missing(i + 1)) {
     create(i);
   }
@@ -133,7 +133,7 @@ bool StatefulPlanner::add_missing_claims(std::int64_t ordinal) {
 
 // Removes the pods whose ordinals are not those of replicas, the highest first.
 StatefulPlanner::Next StatefulPlanner::scale_down() {
-  if (prepare_claims() == Next::stop) return Next::stop;
+  if (update_condemned_claims() == Next::stop) return Next::stop;
   if (ordered_) return remove_last();
   for (const auto& [first, end] :
        {std::pair(end_, kNoOrdinal), std::pair(std::int64_t{0}, start_)}) {
@@ -143,9 +143,9 @@ StatefulPlanner::Next StatefulPlanner::scale_down() {
 }
 
 // No pod is scaled down before the PVCs of all of them have their final owners.
-StatefulPlanner::Next StatefulPlanner::prepare_claims() {
+StatefulPlanner::Next StatefulPlanner::update_condemned_claims() {
   std::int64_t left = kStatefulSetBurst;
-  const std::set<std::int64_t>& ordinals = pods_.to_prepare();
+  const std::set<std::int64_t>& ordinals = pods_.needing_claim_owners();
   for (const auto& [from, to] : {std::pair(ordinals.lower_bound(end_), ordinals.end()),
                                  std::pair(ordinals.begin(), ordinals.lower_bound(start_))}) {
     for (auto at = to; at != from;) {

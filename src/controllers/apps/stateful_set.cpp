@@ -114,7 +114,7 @@ Task<Result<Outcome>> StatefulSetController::reconcile(NamespacedName key) {
   if (!set->deleting()) {
     SKIFF_CO_TRY(history, co_await revisions_.sync(set, &outcome));
   }
-  SKIFF_CO_TRY(const auto tally, co_await tallies_.claimed(set, &outcome));
+  SKIFF_CO_TRY(const auto tally, co_await tallies_.claim_pods(set, &outcome));
   const StatefulSetSnapshot snapshot = make_snapshot(set, history);
   StatefulPlan plan = plan_stateful_set(snapshot, *tally, now());
   if (plan.waits_for_scheduler) event(*set, "Warning", kUnscheduledReason, kUnscheduledMessage);

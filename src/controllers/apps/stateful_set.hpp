@@ -30,7 +30,7 @@ struct StatefulPlan {
   std::vector<PodPtr> removed_pods;
   bool waits_for_scheduler = false;            // see unscheduled_headroom()
   Document<appsv1::StatefulSetStatus> status;  // equal to the current one if nothing changed
-  std::optional<Duration> requeue_after;       // when a ready pod becomes available
+  std::optional<Duration> requeue_after;       // for the next burst, or minReadySeconds
 };
 
 // `pods` must apply to the StatefulSet of `snapshot`. Only its availability is updated.

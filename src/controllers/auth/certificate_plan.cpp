@@ -6,9 +6,9 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr std::string_view kClient = "kubernetes.io/kube-apiserver-client";
-constexpr std::string_view kNodeClient = "kubernetes.io/kube-apiserver-client-kubelet";
-constexpr std::string_view kNodeServer = "kubernetes.io/kubelet-serving";
+constexpr std::string_view kClientSigner = "kubernetes.io/kube-apiserver-client";
+constexpr std::string_view kKubeletClientSigner = "kubernetes.io/kube-apiserver-client-kubelet";
+constexpr std::string_view kKubeletServingSigner = "kubernetes.io/kubelet-serving";
 constexpr std::string_view kNodePrefix = "system:node:";
 constexpr const char* kNodes = "system:nodes";
 constexpr const char* kBootstrappers = "system:bootstrappers";
@@ -40,7 +40,7 @@ Result<void> check_usages(const Usages& usages, const std::string& purpose) {
                  "\" and optionally \"key encipherment\"");
 }
 
-// User certificates require "client auth" and may have the related key usages.
+// Client certificates require "client auth" and may have the related key usages.
 Result<void> check_client_usages(const Usages& usages) {
   Usages rest = usages;
   rest.erase("digital signature");
@@ -75,17 +75,17 @@ bool awaits_signature(Csr request) {
 
 std::optional<std::string> approval_message(Csr request, const pki::SigningRequest& parsed,
                                             const std::function<bool(const std::string&)>& taken) {
-  if (!certificate_for(request, parsed)) return std::nullopt;
+  if (!leaf_options_for(request, parsed)) return std::nullopt;
   const std::string& signer = request.spec().signer_name();
   const std::string& name = parsed.subject.common_name;
   const bool from_same_node =
       request.spec().groups().contains(kNodes) && request.spec().username() == name;
-  if (signer == kNodeClient) {
+  if (signer == kKubeletClientSigner) {
     if (from_same_node) return "Auto-approved renewal of a node client certificate";
     if (!request.spec().groups().contains(kBootstrappers)) return std::nullopt;
     return "Auto-approved node client certificate requested with a bootstrap token";
   }
-  if (signer != kNodeServer || !from_same_node) return std::nullopt;
+  if (signer != kKubeletServingSigner || !from_same_node) return std::nullopt;
   const std::string own = name.substr(kNodePrefix.size());
   const bool has_foreign_names =
       std::ranges::any_of(parsed.dns_names, [&](const std::string& n) { return n != own; }) ||
@@ -94,7 +94,7 @@ std::optional<std::string> approval_message(Csr request, const pki::SigningReque
   return "Auto-approved serving certificate for the node's own name and addresses";
 }
 
-Result<pki::LeafOptions> certificate_for(Csr request, const pki::SigningRequest& parsed) {
+Result<pki::LeafOptions> leaf_options_for(Csr request, const pki::SigningRequest& parsed) {
   const std::string& signer = request.spec().signer_name();
   const Usages usages = usages_of(request);
   pki::LeafOptions leaf;
@@ -106,17 +106,17 @@ Result<pki::LeafOptions> certificate_for(Csr request, const pki::SigningRequest&
     leaf.lifetime =
         std::min<Duration>(kLifetime, std::chrono::seconds(request.spec().expiration_seconds()));
   }
-  if (signer == kClient) {
+  if (signer == kClientSigner) {
     SKIFF_CHECK(check_client_usages(usages));
     leaf.client = true;
     leaf.backdate = 5min;  // as upstream; node certificates tolerate more clock skew
-  } else if (signer == kNodeClient) {
+  } else if (signer == kKubeletClientSigner) {
     SKIFF_CHECK(check_node_name(parsed.subject));
     SKIFF_CHECK(check_usages(usages, "client auth"));
     if (!has_no_sans(parsed))
       return invalid("subject alternative names are not allowed in a client certificate");
     leaf.client = true;
-  } else if (signer == kNodeServer) {
+  } else if (signer == kKubeletServingSigner) {
     SKIFF_CHECK(check_node_name(parsed.subject));
     SKIFF_CHECK(check_usages(usages, "server auth"));
     const bool none = parsed.dns_names.empty() && parsed.ip_addresses.empty();

@@ -33,6 +33,6 @@ std::optional<std::string> approval_message(Csr request, const pki::SigningReque
 
 // Returns the certificate options under the request's signer. Fails with not_found for an unknown
 // signer, and permanently with invalid if the request violates the signer's rules.
-Result<pki::LeafOptions> certificate_for(Csr request, const pki::SigningRequest& parsed);
+Result<pki::LeafOptions> leaf_options_for(Csr request, const pki::SigningRequest& parsed);
 
 }  // namespace skiff::controllers

@@ -21,25 +21,25 @@ class CsrController : public LoopController {
 
   void watch(WorkQueue& queue) override {
     requests_.add_handler([this, &queue](const auto&, const auto& current) {
-      if (current && concerns(*current)) queue.add(current->key());
+      if (current && needs_update(*current)) queue.add(current->key());
     });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
     const auto request = requests_.get(key);
-    if (!request || !concerns(*request)) co_return outcome;
+    if (!request || !needs_update(*request)) co_return outcome;
     Document next(*request);
-    if (!decide(*request, next.edit().status())) co_return outcome;
+    if (!update_status(*request, next.edit().status())) co_return outcome;
     SKIFF_CO_CHECK(co_await requests_.update(std::move(next), &outcome, subresource_));
     co_return outcome;
   }
 
  protected:
   using StatusEditor = Editor<api::certificatesv1::CertificateSigningRequestStatus>;
-  virtual bool concerns(Csr request) const = 0;
+  virtual bool needs_update(Csr request) const = 0;
   // Returns true if it has changed `status`.
-  virtual bool decide(Csr request, StatusEditor status) = 0;
+  virtual bool update_status(Csr request, StatusEditor status) = 0;
 
  private:
   const char* subresource_;
@@ -56,9 +56,9 @@ class CsrApprover final : public CsrController {
   std::string_view name() const override { return "csrapproving"; }
 
  protected:
-  bool concerns(Csr request) const override { return is_pending(request); }
+  bool needs_update(Csr request) const override { return is_pending(request); }
 
-  bool decide(Csr request, StatusEditor status) override {
+  bool update_status(Csr request, StatusEditor status) override {
     const auto parsed = parse_request(request);
     if (!parsed) return false;
     const auto message = approval_message(request, *parsed, [&](const std::string& address) {
@@ -94,9 +94,9 @@ class CsrSigner final : public CsrController {
   std::string_view name() const override { return "csrsigning"; }
 
  protected:
-  bool concerns(Csr request) const override { return awaits_signature(request); }
+  bool needs_update(Csr request) const override { return awaits_signature(request); }
 
-  bool decide(Csr request, StatusEditor status) override {
+  bool update_status(Csr request, StatusEditor status) override {
     const auto signed_pem = sign(request);
     if (signed_pem) {
       status.set_certificate(base64_encode(*signed_pem));
@@ -111,7 +111,7 @@ class CsrSigner final : public CsrController {
  private:
   Result<std::string> sign(Csr request) const {
     SKIFF_TRY(const pki::SigningRequest parsed, parse_request(request));
-    SKIFF_TRY(const pki::LeafOptions leaf, certificate_for(request, parsed));
+    SKIFF_TRY(const pki::LeafOptions leaf, leaf_options_for(request, parsed));
     SKIFF_TRY(const auto key, pki::PublicKey::from_pem(parsed.public_key_pem));
     return authority_.sign(*context_.env.clock, *context_.env.random, key, leaf);
   }

@@ -11,7 +11,7 @@ namespace {
 
 using AutoscalerPtr = Ptr<autoscalingv2::HorizontalPodAutoscaler>;
 
-constexpr std::chrono::hours kHistoryRetention{1};  // validation allows no longer window
+constexpr std::chrono::hours kHistoryRetention{1};  // the longest valid stabilization window
 constexpr int kWriteAttempts = 5;
 
 // Tracks the pods that each HPA selects, because overlapping HPAs would never converge.
@@ -21,24 +21,24 @@ class SelectedPods {
   std::set<NamespacedName> replace(const NamespacedName& hpa, const std::vector<PodPtr>& pods) {
     erase(hpa);
     std::set<NamespacedName> all;
-    std::vector<std::string>& mine = pods_[hpa];
+    std::vector<std::string>& pod_uids = pods_[hpa];
     for (const PodPtr& pod : pods) {
       std::set<NamespacedName>& owners = owners_[pod->uid()];
       owners.insert(hpa);
       all.insert(owners.begin(), owners.end());
-      mine.push_back(pod->uid());
+      pod_uids.push_back(pod->uid());
     }
     return all;
   }
   void erase(const NamespacedName& hpa) {
-    const auto mine = pods_.find(hpa);
-    if (mine == pods_.end()) return;
-    for (const std::string& pod : mine->second) {
+    const auto pod_uids = pods_.find(hpa);
+    if (pod_uids == pods_.end()) return;
+    for (const std::string& pod : pod_uids->second) {
       const auto at = owners_.find(pod);
       at->second.erase(hpa);
       if (at->second.empty()) owners_.erase(at);
     }
-    pods_.erase(mine);
+    pods_.erase(pod_uids);
   }
 
  private:
@@ -98,7 +98,7 @@ class HpaController final : public LoopController {
 
   Task<Result<void>> find_target(SyncState* state);
   Result<void> select_pods(SyncState& state);
-  bool scaling_disabled(SyncState& state) const;
+  bool report_if_scaling_disabled(SyncState& state) const;
   Task<Decision> decide(SyncState* state);
   Task<Result<Decision>> compute_replicas(SyncState* state);
   Task<bool> rescale(SyncState* state, const Decision* decision);
@@ -203,9 +203,9 @@ Task<Result<HpaController::Decision>> HpaController::compute_replicas(SyncState*
                      up ? decisive + " above target" : "All metrics below target"};
 }
 
-// A target without replicas is left alone, unless it was scaled to zero by this autoscaler and some
-// metric says when it is needed again.
-bool HpaController::scaling_disabled(SyncState& state) const {
+// A target without replicas is left alone, unless this HPA scaled it to zero and now has a positive
+// minReplicas or an Object or External metric.
+bool HpaController::report_if_scaling_disabled(SyncState& state) const {
   const auto spec = state.autoscaler->spec();
   const bool scaled_by_hpa = api::find_condition(*state.status, "ScaledToZero").status() == "True";
   if (state.target.replicas > 0 ||
@@ -223,7 +223,7 @@ Task<HpaController::Decision> HpaController::decide(SyncState* state) {
   const std::int64_t current = state->target.replicas;
   const std::int64_t minimum = min_replicas(spec);
   const std::int64_t maximum = spec.max_replicas();
-  if (scaling_disabled(*state)) co_return Decision{current, ""};
+  if (report_if_scaling_disabled(*state)) co_return Decision{current, ""};
   if (current > maximum)
     co_return Decision{maximum, "Current number of replicas above Spec.MaxReplicas"};
   if (current > 0 && current < minimum) {

@@ -11,7 +11,7 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr Duration kTypicalWindow = 1min;  // used if the adapter reports none
+constexpr Duration kDefaultMetricWindow = 1min;  // used if the adapter reports none
 
 std::optional<std::int64_t> parse_milli(const Value& text) {
   const auto q = api::Quantity::parse(text.as_string());
@@ -54,12 +54,12 @@ Task<Result<Value>> MetricsClient::get(std::string path, ApiQuery query) const {
   co_return co_await read_(std::move(path), std::move(query));
 }
 
-Task<Result<Samples>> MetricsClient::of_resource(std::string ns, std::string pods,
+Task<Result<Samples>> MetricsClient::of_resource(std::string ns, std::string pod_selector,
                                                  std::string resource,
                                                  std::string container) const {
   std::string path = "/apis/metrics.k8s.io/v1beta1/namespaces/" + ns + "/pods";
   ApiQuery query;
-  query.emplace_back("labelSelector", std::move(pods));
+  query.emplace_back("labelSelector", std::move(pod_selector));
   const auto list = co_await get(std::move(path), std::move(query));
   if (!list) co_return fetch_error("resource", list.error());
   const auto items = api::metricsv1beta1::PodMetricsList(*list).items();
@@ -72,27 +72,27 @@ Task<Result<Samples>> MetricsClient::of_resource(std::string ns, std::string pod
     Sample sample;
     sample.value = *used;
     sample.at = time_of(pod.timestamp()).value_or(WallTime::max());
-    sample.window = window ? *window : kTypicalWindow;
+    sample.window = window ? *window : kDefaultMetricWindow;
     out[pod.name()] = sample;
   }
   co_return out;
 }
 
 Task<Result<std::string>> MetricsClient::custom_path(std::string ns) const {
-  ApiQuery nothing;
-  const auto group = co_await get("/apis/custom.metrics.k8s.io", std::move(nothing));
+  ApiQuery empty_query;
+  const auto group = co_await get("/apis/custom.metrics.k8s.io", std::move(empty_query));
   if (!group) co_return fetch_error("custom", group.error());
   std::string version = metav1::APIGroup(*group).preferred_version().version();
   if (version.empty()) version = "v1beta2";
   co_return "/apis/custom.metrics.k8s.io/" + version + "/namespaces/" + ns + "/";
 }
 
-Task<Result<Samples>> MetricsClient::of_pods(std::string ns, std::string pods,
+Task<Result<Samples>> MetricsClient::of_pods(std::string ns, std::string pod_selector,
                                              autoscalingv2::MetricIdentifier metric) const {
   SKIFF_CO_TRY(std::string path, co_await custom_path(std::move(ns)));
   path += "pods/*/" + metric.name();
   ApiQuery query;
-  query.emplace_back("labelSelector", std::move(pods));
+  query.emplace_back("labelSelector", std::move(pod_selector));
   query.emplace_back("metricLabelSelector", selector_text(metric.selector()));
   const auto list = co_await get(std::move(path), std::move(query));
   if (!list) co_return fetch_error("custom", list.error());
@@ -102,7 +102,7 @@ Task<Result<Samples>> MetricsClient::of_pods(std::string ns, std::string pods,
     Sample sample;
     sample.value = parse_milli(item.value()).value_or(0);
     sample.at = time_of(item.timestamp()).value_or(WallTime::max());
-    sample.window = seconds.is_int() ? std::chrono::seconds(seconds.as_int()) : kTypicalWindow;
+    sample.window = seconds.is_int() ? std::chrono::seconds(seconds.as_int()) : kDefaultMetricWindow;
     out[item.described_object().name()] = sample;
   }
   if (out.empty()) co_return no_metrics_error("custom");

@@ -15,13 +15,13 @@ class MetricsClient {
   explicit MetricsClient(ReadApi read) : read_(std::move(read)) {}
 
   // How much of a resource the selected pods use, or one container of each ("": all of them).
-  Task<Result<Samples>> of_resource(std::string ns, std::string pods, std::string resource,
+  Task<Result<Samples>> of_resource(std::string ns, std::string pod_selector, std::string resource,
                                     std::string container) const;
   // Here and below, `metric` must stay valid until the task has finished.
-  Task<Result<Samples>> of_pods(std::string ns, std::string pods,
+  Task<Result<Samples>> of_pods(std::string ns, std::string pod_selector,
                                 autoscalingv2::MetricIdentifier metric) const;
-  // `resource` with its group: "services", "ingresses.networking.k8s.io". Of "namespaces" it is
-  // always `ns` itself.
+  // `resource` includes its group: "services", "ingresses.networking.k8s.io". For "namespaces", the
+  // object is always `ns`.
   Task<Result<std::int64_t>> of_object(std::string ns, std::string resource, std::string name,
                                        autoscalingv2::MetricIdentifier metric) const;
   // The sum of all values that `metric` selects.

@@ -9,12 +9,12 @@
 namespace skiff::controllers {
 namespace {
 
-// A pod that starts uses more CPU than it will later: for so long only samples from after it became
-// ready count.
+// A starting pod uses more CPU than it will later. During this period, only samples from after it
+// became ready count.
 constexpr Duration kCpuInitPeriod = 5min;
 constexpr Duration kInitialReadinessDelay = 30s;
 constexpr std::int64_t kPercent = 100;
-// A scale-up to this many pods is always allowed, whatever the current count.
+// By default, a scale-up to this many pods is allowed; with spec.behavior, one by this many.
 constexpr std::int64_t kScaleUpLimitMinimum = 4;
 
 struct PodGroups {
@@ -171,11 +171,11 @@ std::int64_t rate_limit(autoscalingv2::HPAScalingRules rules, bool up, std::int6
         current - sum_since(history.added, begin) + sum_since(history.removed, begin);
     std::int64_t change = policy.value();
     if (policy.type() == autoscalingv2::HPAScalingPolicyType::kPercent) {
-      // Rounded so that something can change at all.
+      // Rounded up, so that small workloads can scale too.
       change = (then * change + kPercent - 1) / kPercent;
     }
     const std::int64_t to = up ? then + change : then - change;
-    // "Max" is the largest change, whichever way.
+    // "Max" selects the largest change in either direction.
     const bool higher = (select != autoscalingv2::ScalingPolicySelect::kMin) == up;
     limit = !limit ? to : higher ? std::max(*limit, to) : std::min(*limit, to);
   }

@@ -15,7 +15,7 @@ namespace skiff::controllers {
 
 namespace autoscalingv2 = api::autoscalingv2;
 
-// How far from its target a metric may be before anything is done about it: 0.1 is 10%.
+// How far a metric may deviate from its target without causing scaling: 0.1 is 10%.
 struct Tolerance {
   double up = 0.1;
   double down = 0.1;
@@ -39,7 +39,7 @@ struct Recommendation {
 };
 
 struct PodTarget {
-  std::string resource;   // "cpu", "memory"; "" for a metric that is no resource
+  std::string resource;   // "cpu", "memory"; "" for a custom metric
   std::string container;  // "" for the whole pod
   // Exactly one of the two is set.
   std::optional<std::int64_t> utilization;

@@ -10,7 +10,7 @@ namespace skiff::controllers {
 
 // The current state of an HPA's scale target.
 struct ScaleTarget {
-  Ref ref;  // of the subresource scale
+  Ref ref;  // of the scale subresource
   Ptr<api::autoscalingv1::Scale> scale;
   std::string selector;  // of its pods
   std::vector<PodPtr> pods;

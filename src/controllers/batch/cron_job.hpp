@@ -18,7 +18,7 @@ using api::TimeZone;
 // not run, and a repeated time runs twice.
 std::optional<WallTime> next_run(const api::Schedule& schedule, const TimeZone& zone,
                                  WallTime after);
-// The last one after `after` and not after `now`. Its work does not grow with the time between.
+// Returns the last scheduled time in (after, now]. The cost does not grow with that interval.
 std::optional<WallTime> last_run(const api::Schedule& schedule, const TimeZone& zone,
                                  WallTime after, WallTime now);
 

@@ -8,7 +8,7 @@ using std::chrono::seconds;
 using std::chrono::sys_seconds;
 
 constexpr const char* kScheduledAt = "batch.kubernetes.io/cronjob-scheduled-timestamp";
-constexpr int kManyMissed = 100;
+constexpr int kMaxMissedSchedules = 100;
 // Timers stop while the machine is suspended. This bounds the delay of a run after it resumes.
 constexpr Duration kMaxWait = 1min;
 
@@ -33,9 +33,9 @@ std::string local_time(WallTime t, const TimeZone& zone) {
   std::string text = format_time(t + offset);
   if (offset == seconds(0)) return text;
   const auto minutes = std::chrono::abs(std::chrono::duration_cast<std::chrono::minutes>(offset));
-  const auto two = [](std::int64_t n) { return (n < 10 ? "0" : "") + std::to_string(n); };
+  const auto two_digits = [](std::int64_t n) { return (n < 10 ? "0" : "") + std::to_string(n); };
   text.back() = offset < seconds(0) ? '-' : '+';
-  return text + two(minutes.count() / 60) + ":" + two(minutes.count() % 60);
+  return text + two_digits(minutes.count() / 60) + ":" + two_digits(minutes.count() % 60);
 }
 
 Document<corev1::ObjectReference> reference_to(batchv1::Job job) {
@@ -175,11 +175,11 @@ void CronPlanner::schedule(const Result<TimeZone>& zone) {
   const std::optional<WallTime> run = last_run(*parsed, *zone, after, now_);
   if (run) {
     int missed = 0;
-    for (auto t = next_run(*parsed, *zone, after); t && *t < *run && missed <= kManyMissed;
+    for (auto t = next_run(*parsed, *zone, after); t && *t < *run && missed <= kMaxMissedSchedules;
          t = next_run(*parsed, *zone, *t)) {
       ++missed;
     }
-    if (missed > kManyMissed) {
+    if (missed > kMaxMissedSchedules) {
       report("Warning", "TooManyMissedTimes",
              "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check "
              "clock skew");
@@ -187,8 +187,8 @@ void CronPlanner::schedule(const Result<TimeZone>& zone) {
     start(*run, *zone);
   }
   // `@every` counts from the last run, all others from the calendar.
-  const bool counts = parsed->every() > Duration{};
-  const auto next = next_run(*parsed, *zone, counts ? run.value_or(after) : now_);
+  const bool is_interval = parsed->every() > Duration{};
+  const auto next = next_run(*parsed, *zone, is_interval ? run.value_or(after) : now_);
   if (next) {
     plan_.requeue_after = std::clamp<Duration>(*next - now_, 1ms, kMaxWait);
   } else {  // 31 February
@@ -241,7 +241,7 @@ std::optional<WallTime> next_run(const api::Schedule& schedule, const TimeZone& 
     if (!match) return std::nullopt;
     const sys_seconds at = from_civil(*match) - now.offset;
     if (at < now.until) return at;
-    t = now.until;  // clocks are changed before that
+    t = now.until;  // the UTC offset changes before `at`
   }
 }
 

@@ -16,7 +16,8 @@ bool managed_externally(batchv1::Job job) {
   return !manager.empty() && manager != kControllerName;
 }
 
-// Removes the tracking finalizer from pods whose Job no longer exists, so that they can be deleted.
+// Removes the tracking finalizer from pods whose Job is gone or finished, so that they can be
+// deleted.
 // Its keys are pods.
 class OrphanPodController final : public LoopController {
  public:
@@ -115,7 +116,7 @@ Task<Result<Outcome>> JobController::reconcile(NamespacedName key) {
     auto expired = co_await delete_if_expired(job);
     co_return expired;
   }
-  SKIFF_CO_TRY(const auto tally, co_await tallies_.claimed(job, &outcome));
+  SKIFF_CO_TRY(const auto tally, co_await tallies_.claim_pods(job, &outcome));
   tallies_.scan_counter().examine(tally->finished().size());
   JobPlan plan = plan_job(*job, *tally, now());
   if (plan.waits_for_scheduler) event(*job, "Warning", kUnscheduledReason, kUnscheduledMessage);

@@ -262,7 +262,7 @@ void JobPlanner::manage_replicas() {
 
 std::int64_t JobPlanner::desired_active() const {
   const std::int64_t parallelism = spec_.has_parallelism() ? spec_.parallelism() : 1;
-  // Without a number of completions the first success ends it: the others may finish.
+  // Without spec.completions, no pod is created after the first success, but the others may finish.
   if (completions_ < 0) return succeeded_ > 0 ? counts_.active : parallelism;
   return std::clamp<std::int64_t>(completions_ - succeeded_, 0, parallelism);
 }

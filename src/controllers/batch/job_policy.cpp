@@ -74,7 +74,7 @@ std::optional<std::string> match_success_policy(batchv1::SuccessPolicy policy,
     }
     const auto desired = IndexSet::parse(rule.succeeded_indexes(), completions);
     if (desired.empty()) continue;
-    const std::int64_t have = desired.common(succeeded);
+    const std::int64_t have = desired.intersection_size(succeeded);
     if (have == desired.size() || (rule.has_succeeded_count() && have >= rule.succeeded_count()))
       return message;
   }

@@ -7,7 +7,7 @@ namespace skiff::controllers {
 namespace {
 
 // Annotations can be edited. The limit keeps sums of these numbers from overflowing.
-std::optional<std::int64_t> count_annotation(corev1::Pod pod, const char* annotation) {
+std::optional<std::int64_t> parse_count_annotation(corev1::Pod pod, const char* annotation) {
   const auto number = parse_integer(pod.annotations()[annotation]);
   if (!number || *number < 0) return std::nullopt;
   return std::min<std::int64_t>(*number, std::numeric_limits<std::int32_t>::max());
@@ -43,7 +43,7 @@ JobPod JobTally::describe(const PodPtr& pod) const {
   JobPod out;
   out.pod = pod;
   const bool indexed = spec.completion_mode() == batchv1::CompletionMode::kIndexed;
-  const auto index = indexed ? count_annotation(*pod, kIndexLabel) : std::nullopt;
+  const auto index = indexed ? parse_count_annotation(*pod, kIndexLabel) : std::nullopt;
   if (index && *index < spec.completions()) out.index = index;
   out.valid = !indexed || out.index;
   const std::string& phase = pod->status().phase();
@@ -52,8 +52,8 @@ JobPod JobTally::describe(const PodPtr& pod) const {
       phase == "Failed" || (pod->deleting() && !out.succeeded && !replaces_failed_only(spec));
   if (!out.succeeded && !out.failed) return out;
   out.finished = finished_at(*pod);
-  out.earlier_failures = count_annotation(*pod, kFailureCount).value_or(0);
-  out.earlier_ignored = count_annotation(*pod, kIgnoredCount).value_or(0);
+  out.earlier_failures = parse_count_annotation(*pod, kFailureCount).value_or(0);
+  out.earlier_ignored = parse_count_annotation(*pod, kIgnoredCount).value_or(0);
   if (out.failed) out.action = match_failure_policy(spec.pod_failure_policy(), *pod).action;
   return out;
 }

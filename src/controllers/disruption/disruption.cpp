@@ -48,7 +48,7 @@ class DisruptionController final : public LoopController {
   void watch(WorkQueue& queue) override {
     budgets_.add_handler([this, &queue](const BudgetPtr& previous, const BudgetPtr& current) {
       const NamespacedName key = (current ? current : previous)->key();
-      // The index no longer leads the changes of its pods to such a tally, or nothing reads it.
+      // A tally with an outdated selector would miss pod changes. That of a deleted PDB is unused.
       const auto tally = tallies_.find(key);
       if (tally != tallies_.end() &&
           (!current || current->deleting() || !tally->second->applies_to(*current))) {

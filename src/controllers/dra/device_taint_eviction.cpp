@@ -90,11 +90,11 @@ class DeviceTaintEviction final : public LoopController {
     slices_.add_handler([this, &queue](const auto& previous, const auto& current) {
       if (evicting_taints(*previous) == evicting_taints(*current)) return;
       const std::string key = pool_key(current ? *current : *previous);
-      for (const auto& claim : claims_.by_index(kByPool, key)) add_pods(queue, *claim);
+      for (const auto& claim : claims_.by_index(kByPool, key)) enqueue_consumers(queue, *claim);
     });
     claims_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      if (previous) add_pods(queue, *previous);
-      if (current && eviction_of(*current)) add_pods(queue, *current);
+      if (previous) enqueue_consumers(queue, *previous);
+      if (current && claim_eviction_time(*current)) enqueue_consumers(queue, *current);
     });
     // A claim may be reserved for a pod before the cache shows the pod's node.
     pods_.add_handler([&queue](const auto& previous, const auto& current) {
@@ -115,7 +115,7 @@ class DeviceTaintEviction final : public LoopController {
       for (const auto& claim : claims_.all()) {
         if (evicts_users(*previous, previous->spec().taint(), *claim) ||
             evicts_users(*current, current->spec().taint(), *claim))
-          add_pods(queue, *claim);
+          enqueue_consumers(queue, *claim);
       }
     });
     // A deleted pod's reservation is removed from its claims.
@@ -145,7 +145,7 @@ class DeviceTaintEviction final : public LoopController {
 
   Task<Result<Outcome>> report_progress(NamespacedName key);
 
-  static void add_pods(WorkQueue& queue, ResourceClaim claim) {
+  static void enqueue_consumers(WorkQueue& queue, ResourceClaim claim) {
     for (const auto consumer : claim.status().reserved_for()) {
       if (consumer.resource() == "pods") queue.add({claim.ns(), consumer.name()});
     }
@@ -166,7 +166,7 @@ class DeviceTaintEviction final : public LoopController {
   }
 
   // Returns the earliest eviction time due to the taints of the claim's devices.
-  std::optional<WallTime> eviction_of(ResourceClaim claim) const {
+  std::optional<WallTime> claim_eviction_time(ResourceClaim claim) const {
     std::optional<WallTime> first;
     for (const auto device : claim.status().allocation().devices().results()) {
       for (const DeviceTaint taint : taints_of(device)) {
@@ -184,13 +184,13 @@ class DeviceTaintEviction final : public LoopController {
   }
 
   // Returns the earliest eviction time of the pod's claims.
-  std::optional<WallTime> eviction_of_pod(corev1::Pod pod) const {
+  std::optional<WallTime> pod_eviction_time(corev1::Pod pod) const {
     std::optional<WallTime> first;
     if (pod.spec().node_name().empty()) return first;
     for (const corev1::PodResourceClaim entry : pod.spec().resource_claims()) {
       const auto claim = claims_.get(pod.ns(), resource_claim_name(pod, entry).value_or(""));
       if (!claim || !reserved_for(*claim, pod.uid())) continue;
-      const auto when = eviction_of(*claim);
+      const auto when = claim_eviction_time(*claim);
       if (when) first = std::min(first.value_or(*when), *when);
     }
     return first;
@@ -245,7 +245,7 @@ Task<Result<Outcome>> DeviceTaintEviction::reconcile(NamespacedName key) {
     waiting_.erase(key);
     co_return outcome;
   }
-  const auto when = eviction_of_pod(*pod);
+  const auto when = pod_eviction_time(*pod);
   if (!when) {
     if (waiting_.erase(key) > 0) {
       event(*pod, "Normal", "DeviceTaintManagerEviction", "Cancelling deletion");

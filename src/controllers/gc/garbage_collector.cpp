@@ -73,7 +73,7 @@ class GarbageCollector final : public LoopController {
   GarbageCollector(Context context, ReadApi read_api)
       : LoopController(context),
         definitions_(resource<Crd>()),
-        services_(resource<api::apiregistrationv1::APIService>()),
+        api_services_(resource<api::apiregistrationv1::APIService>()),
         read_api_(std::move(read_api)),
         resources_(built_in_resources()),
         built_in_count_(resources_.size()),
@@ -88,11 +88,11 @@ class GarbageCollector final : public LoopController {
   void watch(WorkQueue& queue) override {
     queue_ = &queue;
     definitions_.add_handler([this](const auto& previous, const auto& current) {
-      if (const auto custom = custom_resource(*current)) return follow(*custom, Origin::local);
+      if (const auto custom = custom_resource(*current)) return start_monitor(*custom, Origin::local);
       if (const auto custom = custom_resource(*previous))
-        stop_following(*custom, current ? State::unserved : State::deleted);
+        stop_monitor(*custom, current ? State::unserved : State::deleted);
     });
-    services_.add_handler(
+    api_services_.add_handler(
         [this, &queue](const ApiServicePtr& previous, const ApiServicePtr& current) {
           const auto service = current ? *current : *previous;
           if (service.spec().has_service() && read_api_)
@@ -104,7 +104,7 @@ class GarbageCollector final : public LoopController {
     group_ = &group;
     client::LoopOptions options;
     options.workers = kWorkers;
-    // If the CRDs are cached already, this adds their sinks, which follow() starts.
+    // If the CRDs are cached already, this adds their sinks, which start_monitor() starts.
     client::run_reconciler(context_.env, group, *this, *context_.informers, options);
     for (std::size_t i = 0; i < built_in_count_; ++i) {
       const Ref& ref = resources_[i].ref;
@@ -139,7 +139,7 @@ class GarbageCollector final : public LoopController {
     State state = State::served;
     Origin origin = Origin::local;
     unsigned generation = 0;        // a change ends the reflector
-    std::set<std::string> present;  // UIDs of a list that is not the first
+    std::set<std::string> present;  // the UIDs seen during a relist
   };
 
   void enqueue(const GcCandidates& candidates) {
@@ -153,8 +153,8 @@ class GarbageCollector final : public LoopController {
   std::optional<std::uint16_t> resource_of(metav1::OwnerReference reference) const;
   std::size_t index_of(const Ref& ref) const;  // resources_.size() if it is unknown
   // Handles a custom resource that is new, or is now served in another version.
-  void follow(const CustomResource& custom, Origin origin);
-  void stop_following(const CustomResource& custom, State state);
+  void start_monitor(const CustomResource& custom, Origin origin);
+  void stop_monitor(const CustomResource& custom, State state);
   // Updates the resources that the aggregated API server of this APIService provides.
   Task<Result<Outcome>> sync_api_service(std::string service);
   Task<void> enforce_timeout(Sink* sink);
@@ -168,7 +168,7 @@ class GarbageCollector final : public LoopController {
 
   Task<Result<void>> attempt_to_delete(GraphNode node);
   Task<Result<Owners>> classify(AnyObject object, bool namespaced);
-  Task<Result<void>> wait_for_dependents(GraphNode node);
+  Task<Result<void>> process_foreground_deletion(GraphNode node);
   Task<Result<void>> delete_object(std::uint16_t resource, AnyObject object, std::string policy);
   Task<Result<void>> drop_references(std::uint16_t resource, AnyObject object,
                                      std::vector<std::string> owners);
@@ -177,7 +177,7 @@ class GarbageCollector final : public LoopController {
   Task<Result<void>> remove_finalizer(GraphNode node, const char* finalizer);
 
   CachedResource<Crd> definitions_;
-  CachedResource<api::apiregistrationv1::APIService> services_;
+  CachedResource<api::apiregistrationv1::APIService> api_services_;
   ReadApi read_api_;
   std::map<std::string, std::vector<CustomResource>> aggregated_;  // resources by APIService
   TaskGroup* group_ = nullptr;
@@ -234,7 +234,7 @@ std::size_t GarbageCollector::index_of(const Ref& ref) const {
   return static_cast<std::size_t>(known - resources_.begin());
 }
 
-void GarbageCollector::follow(const CustomResource& custom, Origin origin) {
+void GarbageCollector::start_monitor(const CustomResource& custom, Origin origin) {
   const std::size_t index = index_of(custom.ref);
   if (index == resources_.size()) {
     if (index > UINT16_MAX) return;  // more kinds than the graph can number
@@ -258,7 +258,7 @@ void GarbageCollector::follow(const CustomResource& custom, Origin origin) {
                 reflect_generation(sink, sink->generation));
 }
 
-void GarbageCollector::stop_following(const CustomResource& custom, State state) {
+void GarbageCollector::stop_monitor(const CustomResource& custom, State state) {
   const std::size_t index = index_of(custom.ref);
   if (index == resources_.size()) return;
   sinks_[index]->state = state;
@@ -273,9 +273,9 @@ Task<void> GarbageCollector::reflect_generation(Sink* sink, unsigned generation)
   };
   Ref ref = resources_[sink->resource].ref;
   client::ListOptions everything;
-  Task<void> following =
+  Task<void> reflecting =
       client::reflect(context_.env, context_.client, std::move(ref), std::move(everything), sink);
-  co_await race(std::move(following), until_replaced(this, sink, generation));
+  co_await race(std::move(reflecting), until_replaced(this, sink, generation));
 }
 
 Task<void> GarbageCollector::enforce_timeout(Sink* sink) {
@@ -287,7 +287,7 @@ Task<void> GarbageCollector::enforce_timeout(Sink* sink) {
 // An unavailable server keeps its known resources, because its objects may own local ones.
 Task<Result<Outcome>> GarbageCollector::sync_api_service(std::string name) {
   Outcome outcome;
-  const ApiServicePtr service = services_.get("", name);
+  const ApiServicePtr service = api_services_.get("", name);
   std::vector<CustomResource> served;
   if (service->spec().has_service()) {
     if (!api::is_condition_true(*service, "Available")) co_return outcome;
@@ -302,16 +302,16 @@ Task<Result<Outcome>> GarbageCollector::sync_api_service(std::string name) {
   for (const CustomResource& had : before) {
     const bool has = std::ranges::any_of(
         served, [&](const CustomResource& r) { return r.ref.resource == had.ref.resource; });
-    if (!has) stop_following(had, State::unserved);
+    if (!has) stop_monitor(had, State::unserved);
   }
-  for (const CustomResource& has : served) follow(has, Origin::aggregated);
+  for (const CustomResource& has : served) start_monitor(has, Origin::aggregated);
   before = std::move(served);
   co_return outcome;
 }
 
 Task<Result<Outcome>> GarbageCollector::reconcile(NamespacedName key) {
   if (key.ns == kApiServiceKeys) co_return co_await sync_api_service(std::move(key.name));
-  // In an incomplete graph, existing owners would seem to be absent.
+  // In an incomplete graph, owners would seem to have no dependents.
   const auto known = [](const auto& s) {
     return s->synced || s->overdue || s->state != State::served;
   };
@@ -350,7 +350,7 @@ Task<Result<void>> GarbageCollector::attempt_to_delete(GraphNode node) {
     enqueue(graph_.erase(node.uid));
     co_return Result<void>{};
   }
-  if (node.foreground) co_return co_await wait_for_dependents(std::move(node));
+  if (node.foreground) co_return co_await process_foreground_deletion(std::move(node));
   SKIFF_CO_TRY(Owners owners, co_await classify(object, resources_[node.resource].namespaced));
   if (!owners.solid.empty()) {
     std::vector<std::string> drop = std::move(owners.dangling);
@@ -418,7 +418,7 @@ Task<Result<Owners>> GarbageCollector::classify(AnyObject object, bool namespace
 }
 
 // Foreground deletion: the owner is deleted once it has no blocking dependents.
-Task<Result<void>> GarbageCollector::wait_for_dependents(GraphNode node) {
+Task<Result<void>> GarbageCollector::process_foreground_deletion(GraphNode node) {
   const std::vector<const GraphNode*> blocking = graph_.blocking_dependents(node.uid);
   scan_counter_.examine(blocking.size());
   if (blocking.empty()) {

@@ -34,7 +34,7 @@ class NamespaceController final : public LoopController {
         namespaces_(resource<corev1::Namespace>()),
         pods_(resource<corev1::Pod>()),
         definitions_(resource<Crd>()),
-        services_(resource<api::apiregistrationv1::APIService>()),
+        api_services_(resource<api::apiregistrationv1::APIService>()),
         read_api_(std::move(read_api)),
         scan_counter_(context.env, "namespace") {}
 
@@ -47,10 +47,10 @@ class NamespaceController final : public LoopController {
             recheck_delays_.erase(previous->name());
             start_times_.erase(previous->name());
           } else if (needs_finalizing(*current)) {
-            // A check writes its counts to the status.
-            const bool checked =
+            // Ignore this controller's own status updates.
+            const bool status_changed =
                 previous && previous->deleting() && previous->status() != current->status();
-            if (!checked) queue.add(current->key());
+            if (!status_changed) queue.add(current->key());
           }
         });
     pods_.add_handler([this, &queue](const PodPtr& previous, const PodPtr& current) {
@@ -78,7 +78,7 @@ class NamespaceController final : public LoopController {
   CachedResource<corev1::Namespace> namespaces_;
   CachedResource<corev1::Pod> pods_;
   CachedResource<Crd> definitions_;
-  CachedResource<api::apiregistrationv1::APIService> services_;
+  CachedResource<api::apiregistrationv1::APIService> api_services_;
   ReadApi read_api_;
   ScanCounter scan_counter_;
   std::map<std::string, Backoff> recheck_delays_;
@@ -143,7 +143,7 @@ Task<void> NamespaceController::add_aggregated(std::vector<ContentResource>* con
                                                RemainingContent* remains) {
   if (!read_api_) co_return;
   std::vector<std::pair<std::string, std::string>> aggregated;
-  for (const auto service : services_.all()) {
+  for (const auto service : api_services_.all()) {
     const auto spec = service->spec();
     if (spec.has_service()) aggregated.emplace_back(spec.group(), spec.version());
   }

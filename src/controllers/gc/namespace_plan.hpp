@@ -22,12 +22,13 @@ struct RemainingContent {
 Document<corev1::NamespaceStatus> namespace_status(corev1::Namespace ns,
                                                    const RemainingContent& remains, WallTime now);
 
-// The built-in namespaced resources whose objects are deleted with their namespace, pods first.
 struct ContentResource {
   std::string group;
   std::string version;
   std::string plural;
 };
+
+// The built-in namespaced resources whose objects are deleted with their namespace, pods first.
 std::vector<ContentResource> namespace_content();
 
 }  // namespace skiff::controllers

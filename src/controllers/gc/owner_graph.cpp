@@ -74,7 +74,7 @@ void OwnerGraph::link(const GraphNode& node, const OwnerEdge& owner, GcCandidate
   entry.dependents.insert(node.uid);
   const GraphNode* seen = find(owner.uid);
   const bool waits = seen != nullptr && seen->foreground;
-  // The owner has not been observed yet, or is being deleted.
+  // The owner's existence has not been verified, or it is in foreground deletion.
   if (!entry.verified || waits) out.push_back({node.uid});
 }
 

@@ -51,7 +51,7 @@ class OwnerGraph {
   GcCandidates put(GraphNode node);
   // The object with this UID is gone.
   GcCandidates erase(const std::string& uid);
-  // All objects of `resource` that exist, by UID: those that are known but missing are gone.
+  // Applies a relist: erases the objects of `resource` whose UIDs are not in `present`.
   GcCandidates replace(std::uint16_t resource, const std::set<std::string>& present);
 
   const GraphNode* find(const std::string& uid) const;

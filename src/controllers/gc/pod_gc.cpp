@@ -12,7 +12,7 @@ namespace {
 
 // A node may be deleted and come back under its name, as on a reinstallation.
 constexpr Duration kNodeGracePeriod = 40s;
-const NamespacedName kFinished{"", "finished pods"};
+const NamespacedName kFinishedPodsKey{"", "finished pods"};
 
 bool out_of_service(corev1::Node node) {
   return !api::is_ready(node) && std::ranges::any_of(node.spec().taints(), [](corev1::Taint taint) {
@@ -70,7 +70,7 @@ void PodGcController::pod_changed(const PodPtr& previous, const PodPtr& current,
   if (counts_as_finished(previous)) finished_.erase({created_at(*previous), previous->key()});
   if (!current) return;
   if (counts_as_finished(current)) finished_.emplace(created_at(*current), current->key());
-  if (limit_ > 0 && finished_.size() > limit_) queue.add(kFinished);
+  if (limit_ > 0 && finished_.size() > limit_) queue.add(kFinishedPodsKey);
   const std::string& node = current->spec().node_name();
   if (node.empty()) {
     if (current->deleting()) queue.add(current->key());
@@ -85,7 +85,7 @@ void PodGcController::pod_changed(const PodPtr& previous, const PodPtr& current,
 }
 
 Task<Result<Outcome>> PodGcController::reconcile(NamespacedName key) {
-  if (key == kFinished) {
+  if (key == kFinishedPodsKey) {
     auto outcome = co_await delete_excess_finished();
     co_return outcome;
   }

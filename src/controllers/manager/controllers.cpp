@@ -23,7 +23,7 @@ struct BuiltinController {
   Factory make;
 };
 
-// Sorted by name.
+// In the order in which they start.
 constexpr BuiltinController kControllers[] = {
     {"apiservice-availability", "apiservice-controller", make_api_service_availability},
     {"apiservice-registration", "apiservice-controller", make_api_service_registration},
@@ -70,7 +70,7 @@ constexpr BuiltinController kControllers[] = {
     {"root-ca-certificate-publisher", "root-ca-cert-publisher", make_root_ca_publisher},
     {"runtimeclass", "runtime-class-controller", make_runtime_class},
     {"service-cidr", "service-cidrs-controller", make_service_cidr},
-    {"service-ip-address", "service-address-controller", make_service_address},
+    {"service-ip-address", "service-address-controller", make_ip_address_controller},
     {"service-lb", "service-controller", make_load_balancer},
     {"serviceaccount", "service-account-controller", make_service_account},
     {"serviceaccount-token", "service-account-token-controller", make_service_account_token},

@@ -63,7 +63,7 @@ class LoadBalancerController final : public LoopController {
     Outcome outcome;
     const auto service = services_.get(key);
     if (!service || service->deleting()) co_return outcome;
-    report_direct_ports(*service);
+    report_reserved_port_conflict(*service);
     const auto before = service->status().load_balancer().ingress();
     Document<corev1::LoadBalancerStatus> desired;
     // Leave the status of another load balancer class alone, but clear it if the type changed.
@@ -84,8 +84,8 @@ class LoadBalancerController final : public LoopController {
     for (const auto& service : services_.by_index(kByPort, port)) queue.add(service->key());
   }
 
-  // The service proxy leaves such ports to skiff.
-  void report_direct_ports(corev1::Service service) const {
+  // Warns about node ports and external IP ports that are not proxied because skiff listens there.
+  void report_reserved_port_conflict(corev1::Service service) const {
     if (service.spec().external_ips().empty() &&
         service.spec().type() == corev1::ServiceType::kClusterIP)
       return;
@@ -155,9 +155,9 @@ class LoadBalancerController final : public LoopController {
     }
     const auto conflicts = conflicts_on_nodes(service);
     if (!conflicts.empty()) {
-      const auto& [node, port] = *conflicts.begin();
+      const auto& [node, conflict_on_node] = *conflicts.begin();
       event(service, "Warning", "PortNotAvailable",
-            "no address for this load balancer on " + node + ": port " + port);
+            "no address for this load balancer on " + node + ": port " + conflict_on_node);
       if (is_forwarded(*nodes_.get("", node))) return {};
       std::erase_if(nodes, [&](const auto& n) { return conflicts.contains(n->name()); });
     }

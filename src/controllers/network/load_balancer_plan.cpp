@@ -41,7 +41,7 @@ std::string_view forwarded_ports(corev1::Node node) {
 
 }  // namespace
 
-void add_host_ports(Editor<corev1::LoadBalancerIngress> entry, std::span<const ExposedPort> ports,
+void set_forwarded_ports(Editor<corev1::LoadBalancerIngress> entry, std::span<const ExposedPort> ports,
                     std::span<const Ptr<corev1::Node>> nodes) {
   const auto node =
       std::ranges::find_if(nodes, [](const auto& n) { return !forwarded_ports(*n).empty(); });
@@ -128,7 +128,7 @@ Document<corev1::LoadBalancerStatus> balancer_status(corev1::Service service,
     for (const corev1::ServicePort port : service.spec().ports()) {
       ports.push_back({port_key(port), port.protocol().str(), port.port()});
     }
-    add_host_ports(ingress.add().set_ip(host).set_ip_mode(LoadBalancerIPMode::kProxy), ports,
+    set_forwarded_ports(ingress.add().set_ip(host).set_ip_mode(LoadBalancerIPMode::kProxy), ports,
                    nodes);
     return status;
   }
@@ -140,7 +140,7 @@ Document<corev1::LoadBalancerStatus> balancer_status(corev1::Service service,
       const std::string address = external_address(*node, family);
       if (address.empty()) continue;
       ingress.add().set_ip(address).set_ip_mode(LoadBalancerIPMode::kVIP);
-      if (ingress.view().size() == kMaxBalancers) return status;
+      if (ingress.view().size() == kMaxBalancerAddresses) return status;
     }
   }
   return status;

@@ -15,10 +15,10 @@
 
 namespace skiff::controllers {
 
-// The maximum number of nodes to publish. Clients need only a few.
-inline constexpr std::size_t kMaxBalancers = 32;
+// The maximum number of addresses to publish. Clients need only a few.
+inline constexpr std::size_t kMaxBalancerAddresses = 32;
 
-// Returns true if this controller handles the Service, i.e. its class names no other.
+// Returns true if this controller handles the Service, i.e. a LoadBalancer without a class.
 bool wants_balancer(corev1::Service service);
 
 // Returns the ports ("TCP/80", ...), which must be unique because load balancers share the node
@@ -44,7 +44,7 @@ bool affects_balancer_addresses(corev1::Node previous, corev1::Node current);
 
 // If a local cluster forwards any of `ports` from another number, lists the host's numbers for all
 // of them, in order, in this element of status.loadBalancer.ingress.
-void add_host_ports(Editor<corev1::LoadBalancerIngress> entry, std::span<const ExposedPort> ports,
+void set_forwarded_ports(Editor<corev1::LoadBalancerIngress> entry, std::span<const ExposedPort> ports,
                     std::span<const Ptr<corev1::Node>> nodes);
 
 // status.loadBalancer. Under externalTrafficPolicy Local only nodes in `with_endpoints` count.

@@ -19,7 +19,7 @@ Document<corev1::LoadBalancerStatus> node_addresses(
   Document<corev1::LoadBalancerStatus> status = balancer_status(*dual_stack, serving, {});
   for (const auto entry : status.edit().ingress().items()) {
     if (entry.view().ip_mode() == corev1::LoadBalancerIPMode::kProxy) {
-      add_host_ports(entry, ports, all);
+      set_forwarded_ports(entry, ports, all);
     }
     entry.clear_ip_mode();
   }

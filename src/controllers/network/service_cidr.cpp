@@ -29,7 +29,7 @@ class ServiceCidrController final : public LoopController {
     ranges_.add_handler(
         [this, &queue, enqueue_deleting](const auto& previous, const auto& current) {
           if (previous && (!current || current->uid() != previous->uid())) {
-            deleting_since_.erase(previous->uid());
+            deletable_since_.erase(previous->uid());
           }
           if (current) queue.add(current->key());
           enqueue_deleting();
@@ -74,7 +74,7 @@ class ServiceCidrController final : public LoopController {
     }
     // Not from deletionTimestamp, which is in the future if the clock has been set back since.
     const TimePoint current = context_.env.clock->now();
-    const TimePoint since = deleting_since_.try_emplace(range->uid(), current).first->second;
+    const TimePoint since = deletable_since_.try_emplace(range->uid(), current).first->second;
     const Duration left = since + kDeletionGracePeriod - current;
     if (left > Duration::zero()) {
       outcome.requeue_after = left;
@@ -86,7 +86,7 @@ class ServiceCidrController final : public LoopController {
 
   CachedResource<ServiceCIDR> ranges_;
   CachedResource<IPAddress> addresses_;
-  std::map<std::string, TimePoint> deleting_since_;  // by UID
+  std::map<std::string, TimePoint> deletable_since_;  // by UID
 };
 
 }  // namespace

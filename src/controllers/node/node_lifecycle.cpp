@@ -44,8 +44,8 @@ class NodeLifecycleController final : public LoopController {
 
  private:
   struct Health {
-    TimePoint seen{};
-    TimePoint extended{};      // the value that allow_for_stall() last gave `seen`
+    TimePoint last_heartbeat{};
+    TimePoint extended{};      // the value that allow_for_stall() last gave `last_heartbeat`
     bool pods_marked = false;  // since the node was last ready
     // The state currently counted in zones_.
     std::string zone;
@@ -55,7 +55,7 @@ class NodeLifecycleController final : public LoopController {
     std::size_t ready = 0;
     std::size_t not_ready = 0;
     TimePoint next_eviction{};
-    // Nodes that are to be evicted from, one after another. Only the first keeps a timer.
+    // Nodes that wait for their rate-limited NoExecute taint. Only the first keeps a timer.
     std::set<std::string> waiting;
     ZoneState state() const { return zone_state(ready, not_ready); }
   };
@@ -65,7 +65,7 @@ class NodeLifecycleController final : public LoopController {
   bool full_disruption() const;
   void allow_for_stall(Health& health) const;
   std::optional<Duration> time_left(corev1::Node node, const Health& health) const;
-  std::optional<Duration> eviction_delay(const std::string& node);
+  std::optional<Duration> acquire_eviction_permit(const std::string& node);
   void cancel_eviction(const std::string& node);
   void wake_first(const Zone& zone);
   Task<Result<Ptr<corev1::Node>>> mark_unknown(Ptr<corev1::Node> node, Outcome* outcome);
@@ -89,7 +89,7 @@ void NodeLifecycleController::watch(WorkQueue& queue) {
     if (!current) return;
     if (previous && previous->spec().renew_time() == current->spec().renew_time()) return;
     const auto health = health_.find(current->name());
-    if (health != health_.end()) health->second.seen = context_.env.clock->now();
+    if (health != health_.end()) health->second.last_heartbeat = context_.env.clock->now();
   });
 }
 
@@ -108,7 +108,7 @@ void NodeLifecycleController::node_changed(const Ptr<corev1::Node>& previous,
   }
   const auto [health, added] = health_.try_emplace(current->name());
   if (added || is_heartbeat(*previous, *current)) {
-    health->second.seen = context_.env.clock->now();
+    health->second.last_heartbeat = context_.env.clock->now();
   }
   if (added && !previous) {
     event(*current, "Normal", "RegisteredNode",
@@ -166,15 +166,15 @@ void NodeLifecycleController::allow_for_stall(Health& health) const {
   constexpr Duration kLate = 2s;
   constexpr Duration kExtension = 15s;
   const TimePoint current_time = context_.env.clock->now();
-  if (current_time < health.seen + grace_ + kLate || health.seen == health.extended) return;
-  health.extended = health.seen = current_time - grace_ + std::min(grace_, kExtension);
+  if (current_time < health.last_heartbeat + grace_ + kLate || health.last_heartbeat == health.extended) return;
+  health.extended = health.last_heartbeat = current_time - grace_ + std::min(grace_, kExtension);
 }
 
 // Returns the rest of the node's grace period, or nothing if it has expired.
 std::optional<Duration> NodeLifecycleController::time_left(corev1::Node node,
                                                            const Health& health) const {
   const Duration grace = node_readiness(node).empty() ? kStartupGrace : grace_;
-  const Duration left = health.seen + grace - context_.env.clock->now();
+  const Duration left = health.last_heartbeat + grace - context_.env.clock->now();
   if (left <= Duration{}) return std::nullopt;
   return left;
 }
@@ -206,7 +206,7 @@ Task<Result<Outcome>> NodeLifecycleController::reconcile(NamespacedName key) {
   }
   bool evict = false;
   if (wants_eviction_taint(*node)) {
-    const std::optional<Duration> delay = eviction_delay(key.name);
+    const std::optional<Duration> delay = acquire_eviction_permit(key.name);
     evict = delay == Duration{};
     if (delay && !evict)
       outcome.requeue_after = std::min(outcome.requeue_after.value_or(*delay), *delay);
@@ -260,7 +260,7 @@ Task<Result<void>> NodeLifecycleController::mark_pods_not_ready(Ptr<corev1::Node
 
 // Returns the delay before this node may get its NoExecute taint. Zero means now, and consumes a
 // permit. nullopt means that the zone's state forbids it or another node is ahead.
-std::optional<Duration> NodeLifecycleController::eviction_delay(const std::string& node) {
+std::optional<Duration> NodeLifecycleController::acquire_eviction_permit(const std::string& node) {
   const auto health = health_.find(node);
   if (health == health_.end()) return std::nullopt;
   Zone& zone = zones_[health->second.zone];

@@ -1,5 +1,5 @@
 // Creates the RuntimeClass for NVIDIA's container runtime when a node's status reports that
-// runtime. If deleted, it is recreated only when another such node appears.
+// runtime. If deleted, it is recreated when another such node appears or the controller restarts.
 #include "node/runtime_class.hpp"
 
 #include "api_types.hpp"

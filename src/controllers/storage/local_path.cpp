@@ -58,7 +58,7 @@ class LocalPathProvisioner final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     if (const Ptr<Pvc> claim = claims_.get(key); claim && !claim->deleting()) {
       if (claim->spec().volume_name().empty()) co_return co_await provision(claim);
-      co_return co_await expand(claim);
+      co_return co_await sync_bound_claim(claim);
     }
     const Ptr<Pv> volume = volumes_.get(key);
     if (!volume) co_return Outcome();
@@ -97,8 +97,9 @@ class LocalPathProvisioner final : public LoopController {
     co_return outcome;
   }
 
-  // A directory has no size limit, so expansion only updates the capacities.
-  Task<Result<Outcome>> expand(Ptr<Pvc> claim) {
+  // Expands the volume and reports missing data. A directory has no size limit, so expansion only
+  // updates the capacities.
+  Task<Result<Outcome>> sync_bound_claim(Ptr<Pvc> claim) {
     Outcome outcome;
     Ptr<Pv> volume = volumes_.get("", claim->spec().volume_name());
     if (claim->status().phase() != "Bound" || !is_local_path(*volume)) co_return outcome;

@@ -36,14 +36,14 @@ class ProtectionController : public LoopController {
 
   void watch(WorkQueue& queue) override {
     objects_.add_handler([this, &queue](const auto&, const auto& current) {
-      if (awaits_finalizer(*current)) queue.add(current->key());
+      if (is_deletion_candidate(*current)) queue.add(current->key());
     });
   }
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     Outcome outcome;
     const Ptr<T> object = objects_.get(key);
-    if (!awaits_finalizer(*object) || in_use(*object)) co_return outcome;
+    if (!is_deletion_candidate(*object) || in_use(*object)) co_return outcome;
     SKIFF_CO_CHECK(co_await objects_.remove_finalizer(object, finalizer_, &outcome));
     co_return outcome;
   }
@@ -53,7 +53,7 @@ class ProtectionController : public LoopController {
 
  private:
   virtual bool in_use(T object) const = 0;
-  bool awaits_finalizer(T object) const {
+  bool is_deletion_candidate(T object) const {
     return object.deleting() && object.has_finalizer(finalizer_);
   }
 

@@ -42,7 +42,7 @@ class PvcBinder final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
-  Task<Result<void>> find_volume(Ptr<Pvc> claim, Outcome* outcome);
+  Task<Result<void>> sync_unbound_claim(Ptr<Pvc> claim, Outcome* outcome);
   Task<Result<void>> reschedule(Ptr<Pvc> claim, Outcome* outcome);
   Task<Result<void>> bind(Ptr<Pvc> claim, Ptr<Pv> volume, Outcome* outcome);
   Task<Result<void>> mark_lost(Ptr<Pvc> claim, Outcome* outcome);
@@ -84,7 +84,7 @@ Task<Result<Outcome>> PvcBinder::reconcile(NamespacedName key) {
   const std::string& name = claim->spec().volume_name();
   Result<void> done;
   if (name.empty()) {
-    done = co_await find_volume(claim, &outcome);
+    done = co_await sync_unbound_claim(claim, &outcome);
   } else {
     const Ptr<Pv> volume = volumes_.get("", name);
     if (volume && (!volume->spec().has_claim_ref() || prebound_to(*volume, *claim))) {
@@ -98,7 +98,7 @@ Task<Result<Outcome>> PvcBinder::reconcile(NamespacedName key) {
   co_return outcome;
 }
 
-Task<Result<void>> PvcBinder::find_volume(Ptr<Pvc> claim, Outcome* outcome) {
+Task<Result<void>> PvcBinder::sync_unbound_claim(Ptr<Pvc> claim, Outcome* outcome) {
   const std::string class_name = api::storage_class_of(*claim);
   const auto storage_class = classes_.get("", class_name);
   const std::string& selected = claim->annotations()[kSelectedNode];

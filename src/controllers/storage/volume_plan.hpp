@@ -21,7 +21,7 @@ inline constexpr const char* kLocalPath = "skiff.io/local-path";
 // Label of its volumes, by which the node finds those it has to remove; and their finalizer.
 inline constexpr const char* kLocalNode = wellknown::local_path::kNode;
 inline constexpr const char* kLocalFinalizer = "skiff.io/local-path";
-// Annotation of a Node: the directory for them.
+// The Node annotation that names the parent directory of these volumes.
 inline constexpr const char* kLocalDirectory = "skiff.io/local-path";
 
 inline constexpr const char* kSelectedNode = "volume.kubernetes.io/selected-node";

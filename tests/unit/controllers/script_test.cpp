@@ -15,7 +15,7 @@ std::string read(const std::filesystem::path& path) {
   return out.str();
 }
 
-// Catch shows two long texts side by side badly: the first lines that differ tell more.
+// Catch2's output for two long texts is hard to read, so report the first lines that differ.
 std::string first_difference(const std::string& want, const std::string& got) {
   std::istringstream a(want);
   std::istringstream b(got);

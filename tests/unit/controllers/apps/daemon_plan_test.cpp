@@ -17,7 +17,7 @@ struct World {
   std::int64_t unavailable = 1;
   bool on_delete = false;
   std::string hash = "h0";
-  std::map<std::string, int> nodes;  // 0: not for us, 1: tainted, 2: fits
+  std::map<std::string, int> nodes;  // 0: not selected, 1: tainted, 2: fits
   std::map<std::string, Value> pods;
   int next = 0;
 
@@ -80,7 +80,7 @@ struct World {
   }
 };
 
-// A plan never takes more than may be missing, and none that is needed when it surges.
+// A plan respects maxUnavailable, and does not lower availability during a surge.
 void step(World& w) {
   const std::int64_t before = w.available_on_fitting();
   const auto desired = std::ranges::count_if(w.nodes, [](const auto& n) { return n.second == 2; });

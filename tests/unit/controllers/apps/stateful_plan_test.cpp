@@ -12,7 +12,7 @@ namespace {
 
 const WallTime kNow{std::chrono::hours(24 * 365 * 50)};
 
-// A set and its pods, which a plan changes and chance makes ready, unready, finished and gone.
+// A StatefulSet and its pods, which plans change and which randomly change their state.
 struct World {
   std::int64_t replicas = 3;
   std::int64_t start = 0;
@@ -107,7 +107,7 @@ void check(const World& w, const StatefulPlan& plan) {
     const auto ordinal = *ordinal_of("db", pod->name());
     const bool beyond = ordinal < w.start || ordinal >= w.start + w.replicas;
     if (beyond || api::is_pod_terminal(*pod)) continue;
-    // A healthy member only goes for an update, from the partition on.
+    // A healthy replica is deleted only for an update, and only at or above the partition.
     REQUIRE_FALSE(w.on_delete);
     REQUIRE(pod->labels()[kRevisionLabel] != w.update);
     REQUIRE(ordinal - w.start >= w.partition);

@@ -81,7 +81,7 @@ TEST_CASE("which CSRs are approved automatically") {
     const Document<Csr> request(request_of(row));
     const pki::SigningRequest desired = content_of(row);
     const auto taken = [](const std::string& ip) { return ip == "10.43.0.1"; };
-    CHECK(certificate_for(*request, desired).has_value() == row.may_sign);
+    CHECK(leaf_options_for(*request, desired).has_value() == row.may_sign);
     CHECK(approval_message(*request, desired, taken).has_value() == row.approved);
   }
 }

@@ -36,7 +36,7 @@ TEST_CASE("CronJob runs follow their time zone") {
         "2026-03-28T01:30:00Z 2026-03-30T00:30:00Z ");
   CHECK(runs("30 2 * * *", *berlin, "2026-10-24T12:00:00Z", 2) ==
         "2026-10-25T00:30:00Z 2026-10-25T01:30:00Z ");
-  // Beyond the file's table, by its rule.
+  // After the zone file's last transition, its TZ rule applies.
   CHECK(runs("0 12 1 1,7 *", *berlin, "2060-01-02T00:00:00Z", 2) ==
         "2060-07-01T10:00:00Z 2061-01-01T11:00:00Z ");
   const auto sydney = TimeZone::find("Australia/Sydney");

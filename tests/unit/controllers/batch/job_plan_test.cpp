@@ -70,7 +70,7 @@ class World {
     }
   }
 
-  // The truth, as pods ended.
+  // The expected values, recorded as pods end.
   std::int64_t succeeded = 0;
   std::int64_t failed = 0;
   std::set<std::string> indexes;
@@ -202,7 +202,7 @@ TEST_CASE("indexes are kept as intervals") {
     }
     REQUIRE(set.size() == std::ssize(truth));
     REQUIRE(IndexSet::parse(set.to_string(), 30) == set);
-    std::int64_t common = 0;
+    std::int64_t intersection_size = 0;
     std::vector<std::int64_t> missing;
     for (std::int64_t i = 0; i < 30; ++i) {
       REQUIRE(set.contains(i) == truth.contains(i));
@@ -210,10 +210,10 @@ TEST_CASE("indexes are kept as intervals") {
       REQUIRE(set.count(i, i + 7) == std::distance(from, truth.lower_bound(i + 7)));
       REQUIRE(set.last_below(i).value_or(-1) == (from == truth.begin() ? -1 : *std::prev(from)));
       REQUIRE(set.first_missing(i) == (truth.contains(i) ? set.first_missing(i + 1) : i));
-      if (truth.contains(i) && truth_other.contains(i)) ++common;
+      if (truth.contains(i) && truth_other.contains(i)) ++intersection_size;
       if (!truth.contains(i) && missing.size() < 5) missing.push_back(i);
     }
-    REQUIRE(set.common(other) == common);
+    REQUIRE(set.intersection_size(other) == intersection_size);
     REQUIRE(set.missing(5, 30) == missing);
   }
   CHECK(IndexSet::parse("1,3-5,7", 100).to_string() == "1,3-5,7");

@@ -35,7 +35,7 @@ TEST_CASE("a ServiceCIDR is deleted once no address depends on it") {
   const std::vector<Row> rows = {
       {first, {first, small}, true},   // nothing in it
       {small, {first, small}, false},  // the address would be lost
-      {small, {small, large}, true},   // covered whole
+      {small, {small, large}, true},   // fully covered
       {large, {small, large}, true},   // the address is in the other, too
   };
   for (const Row& row : rows) {

@@ -80,16 +80,16 @@ TEST_CASE("pod CIDRs are allocated to nodes") {
       // Existing allocations are kept, including those of newer nodes.
       {"a b=10.42.0.0/24", 0, "a=10.42.1.0/24 2"},
       {"a=10.42.1.0/24 b c", 0, "b=10.42.0.0/24 c=10.42.2.0/24 3"},
-      // Larger and smaller ones count for all they touch; those elsewhere for nothing.
+      // CIDRs of other sizes occupy all subnets that they overlap; those outside occupy none.
       {"a=10.42.0.0/23 b=10.42.2.128/25 c", 0, "c=10.42.3.0/24 0"},
       {"a=10.0.0.0/8 b", 0, "b=none 0"},
       {"a=192.0.2.0/24 b=fd00::/64 c", 0, "c=10.42.0.0/24 1"},
-      // Going round.
+      // The search wraps around.
       {"a=10.42.0.0/24 b=10.42.2.0/24 c", 2, "c=10.42.3.0/24 0"},
       {"a=10.42.0.0/24 b=10.42.2.0/24 c d", 3, "c=10.42.3.0/24 d=10.42.1.0/24 2"},
-      // All gone.
+      // The cluster CIDR is exhausted.
       {"a=10.42.0.0/24 b=10.42.1.0/24 c=10.42.2.0/24 d e f", 0, "d=10.42.3.0/24 e=none f=none 0"},
-      // Pods that have addresses keep them, before anybody else gets any.
+      // A node whose pods have addresses gets their CIDR before other nodes are served.
       {"a b+10.42.0.7", 0, "b=10.42.0.0/24 a=10.42.1.0/24 2"},
       {"a+10.42.2.9+10.42.2.10 b", 0, "a=10.42.2.0/24 b=10.42.0.0/24 1"},
       {"a=10.42.0.0/24 b+10.42.0.7", 0, "b=10.42.1.0/24 2"},
