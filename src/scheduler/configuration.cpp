@@ -249,10 +249,10 @@ Result<Configuration> Configuration::parse(const Value& document, const ReadPem&
        "podMaxBackoffSeconds", "profiles", "extenders", "delayCacheUntilActive"}));
   Configuration out;
   SKIFF_TRY(out.profiles, read_profiles(document));
-  std::size_t binding_plugins = 0;
+  std::size_t binding_extenders = 0;
   for (const Value& extender : document["extenders"].items()) {
     SKIFF_TRY(ExtenderOptions options, read_extender(extender, read));
-    if (!options.bind_verb.empty() && ++binding_plugins > 1) {
+    if (!options.bind_verb.empty() && ++binding_extenders > 1) {
       return bad_request("extenders: only one can have a bindVerb");
     }
     out.extenders.push_back(std::move(options));

@@ -142,7 +142,7 @@ FilterOutcome SchedulingCycle::find_nodes_that_fit(std::uint64_t tie_breaker) {
   FilterOutcome out;
   const auto& nodes = snapshot_.nodes();
   // Returns false if the remaining nodes need not be filtered.
-  const auto inspect = [&](std::size_t position) {
+  const auto filter_node = [&](std::size_t position) {
     const FilterResult result = filter_result_for(position);
     if (result == kFits) {
       out.feasible.push_back(nodes[position]);
@@ -162,7 +162,7 @@ FilterOutcome SchedulingCycle::find_nodes_that_fit(std::uint64_t tie_breaker) {
     const std::size_t start = tie_breaker % nodes.size();
     for (std::size_t i = start; i < start + nodes.size() && out.feasible.size() < nodes_to_find;
          ++i) {
-      if (!inspect(i < nodes.size() ? i : i - nodes.size())) break;
+      if (!filter_node(i < nodes.size() ? i : i - nodes.size())) break;
     }
   } else {
     std::size_t seen = 0;
@@ -170,7 +170,7 @@ FilterOutcome SchedulingCycle::find_nodes_that_fit(std::uint64_t tie_breaker) {
       const NodeInfo* node = snapshot_.find(name);
       if (node == nullptr || !node->exists()) continue;
       ++seen;
-      if (!inspect(node->position)) break;
+      if (!filter_node(node->position)) break;
     }
     if (nodes.size() > seen) out.reasons[kNotPinnedNode] += nodes.size() - seen;
     out.retry_on = cluster_event::node_added;

@@ -77,8 +77,8 @@ Result<Framework> Framework::make(const Profile& profile, const Storage* storage
       const auto args = profile.args.find(use.name);
       const api::Value none;
       const api::Value& configured = args != profile.args.end() ? args->second : none;
-      const auto own = out_of_tree.find(use.name);
-      auto plugin = own != out_of_tree.end() ? own->second(configured)
+      const auto custom = out_of_tree.find(use.name);
+      auto plugin = custom != out_of_tree.end() ? custom->second(configured)
                                              : plugins::make(use.name, configured, storage);
       if (!plugin) return annotate(plugin.error(), profile.scheduler_name + ": " + use.name);
       if (*plugin == nullptr) continue;  // built into the scheduler

@@ -19,7 +19,7 @@ using VictimsByNode = std::map<std::string, std::vector<std::string>>;
 
 struct ScheduleResult {
   NodeInfo* node = nullptr;  // null if the pod is unschedulable
-  std::string message;       // why it is, in upstream's words
+  std::string message;       // the reason for that, in upstream's format
   // The nodes where preemption might help.
   std::vector<NodeInfo*> preemption_nodes;
   // The cluster events that may make it schedulable.

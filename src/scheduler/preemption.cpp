@@ -124,7 +124,7 @@ class DryRun {
 
 struct Candidates {
   std::vector<std::shared_ptr<const PreemptionCandidate>> found;
-  std::map<std::string, std::size_t> reasons;  // why the other nodes are no candidates
+  std::map<std::string, std::size_t> reasons;  // why the other nodes are not candidates
 };
 
 Candidates find_candidates(SchedulingCycle& cycle, const std::vector<NodeInfo*>& preemption_nodes,

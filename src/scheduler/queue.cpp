@@ -41,7 +41,7 @@ void SchedulingQueue::activate(Entry& e) {
   changed_.notify_all();
 }
 
-void SchedulingQueue::back_off(Entry& e) {
+void SchedulingQueue::activate_or_back_off(Entry& e) {
   leave_sub_queue(e);
   // It is in no sub-queue now, and activate() must not remove it from one.
   e.sub_queue = SubQueue::in_flight;
@@ -71,7 +71,7 @@ void SchedulingQueue::add_or_update(PodInfoPtr pod) {
   if (e.sub_queue == SubQueue::active) {
     active_queue_.insert(&e);
   } else if (!same && e.sub_queue == SubQueue::unschedulable) {
-    back_off(e);
+    activate_or_back_off(e);
   } else if (!same) {
     e.requeue = true;
   }
@@ -128,7 +128,7 @@ SchedulingQueue::Entry* SchedulingQueue::fail_attempt(const std::string& uid) {
 }
 
 void SchedulingQueue::retry_after_backoff(const std::string& uid) {
-  if (Entry* e = fail_attempt(uid)) back_off(*e);
+  if (Entry* e = fail_attempt(uid)) activate_or_back_off(*e);
 }
 
 void SchedulingQueue::add_unschedulable(const std::string& uid, ClusterEvents retry_on) {
@@ -138,7 +138,7 @@ void SchedulingQueue::add_unschedulable(const std::string& uid, ClusterEvents re
   // Without a hint, retry on any cluster event.
   if (retry_on == 0) retry_on = cluster_event::all;
   if (e.requeue || missed_event(e, retry_on)) {
-    back_off(e);
+    activate_or_back_off(e);
     return;
   }
   e.sub_queue = SubQueue::unschedulable;
@@ -176,7 +176,7 @@ void SchedulingQueue::move_to_active_or_backoff(
                                         unschedulable_pods_[kind].end());
     for (const std::string& uid : uids) {
       Entry& e = entries_.at(uid);
-      if (!may_fit || may_fit(*e.pod)) back_off(e);
+      if (!may_fit || may_fit(*e.pod)) activate_or_back_off(e);
     }
   }
 }
@@ -185,7 +185,7 @@ void SchedulingQueue::requeue_pod(const std::string& uid) {
   const auto it = entries_.find(uid);
   if (it == entries_.end()) return;
   if (it->second.sub_queue == SubQueue::unschedulable) {
-    back_off(it->second);
+    activate_or_back_off(it->second);
   } else if (it->second.sub_queue == SubQueue::in_flight) {
     it->second.requeue = true;
   }

@@ -41,7 +41,7 @@ class SchedulingQueue {
   void retry_after_backoff(const std::string& uid);
 
   // Requeues the pods that this cluster event may help, filtered by `may_fit` if set. The cost is
-  // proportional to their number.
+  // proportional to the number of pods that wait for the event.
   void move_to_active_or_backoff(ClusterEvents events,
                                  const std::function<bool(const PodInfo&)>& may_fit = {});
   // The same for cluster_event::storage and the users of one PVC.
@@ -87,7 +87,7 @@ class SchedulingQueue {
   void leave_sub_queue(Entry& e);
   void activate(Entry& e);
   void record_event(ClusterEvents events);
-  void back_off(Entry& e);
+  void activate_or_back_off(Entry& e);
   void flush_backoff_queue();
   bool missed_event(const Entry& e, ClusterEvents retry_on) const;
 

@@ -20,7 +20,7 @@ ScheduleResult Scheduler::Impl::schedule_pod(ProfileState& profile, const PodInf
 Task<Result<ScheduleResult>> Scheduler::Impl::schedule_suspending(ProfileState* profile,
                                                                   PodInfoPtr pod) {
   const std::uint64_t tie_breaker = env_.random->next();
-  if (devices_.concerns(*pod)) SKIFF_CO_CHECK(co_await search_devices(profile, pod, tie_breaker));
+  if (devices_.needs_devices(*pod)) SKIFF_CO_CHECK(co_await search_devices(profile, pod, tie_breaker));
   if (!uses_extenders(*pod)) co_return schedule_pod(*profile, pod, tie_breaker);
   co_return co_await schedule_with_extenders(profile, pod, tie_breaker);
 }
@@ -31,7 +31,7 @@ Task<Result<void>> Scheduler::Impl::search_devices(ProfileState* profile, PodInf
   const std::shared_ptr<DeviceAttempt> attempt = devices_.begin_attempt(*pod);
   attempt->set_postponing(true);
   for (;;) {
-    if (const NodeInfo* own = snapshot_.find(pod->nominated_node)) attempt->search(*pod, *own);
+    if (const NodeInfo* nominated_node = snapshot_.find(pod->nominated_node)) attempt->search(*pod, *nominated_node);
     const FilterOutcome found = profile->cycles->cycle_for(pod).find_nodes_that_fit(tie_breaker);
     if (found.feasible.empty() && pod->can_preempt &&
         profile->framework.uses_default_preemption()) {
@@ -67,11 +67,11 @@ Task<Result<ScheduleResult>> Scheduler::Impl::schedule_with_extenders(ProfileSta
   std::map<std::string, std::int64_t> extender_scores;
   for (const auto& extender : extenders_) {
     if (!extender->is_interested(*pod) || candidates.empty()) continue;
-    SKIFF_CO_TRY(Extender::Filtered left, co_await extender->filter(pod, candidates));
+    SKIFF_CO_TRY(Extender::Filtered filtered, co_await extender->filter(pod, candidates));
     std::erase_if(candidates, [&](const ExtenderNode& candidate) {
-      return std::ranges::find(left.nodes, candidate.name) == left.nodes.end();
+      return std::ranges::find(filtered.nodes, candidate.name) == filtered.nodes.end();
     });
-    for (const auto& [reason, count] : left.reasons) reasons[reason] += count;
+    for (const auto& [reason, count] : filtered.reasons) reasons[reason] += count;
   }
   for (const auto& extender : extenders_) {
     if (!extender->is_interested(*pod)) continue;
@@ -129,7 +129,7 @@ void Scheduler::Impl::handle_result(ProfileState& profile, const PodInfoPtr& pod
     return;
   }
   count_failure(unschedulable_, pod->uid);
-  if (devices_.concerns(*pod)) {
+  if (devices_.needs_devices(*pod)) {
     if (auto write = devices_.deallocation_write(*pod, snapshot_)) batch.add(std::move(*write), {});
   }
   std::string message = result.message;
@@ -145,7 +145,8 @@ void Scheduler::Impl::handle_result(ProfileState& profile, const PodInfoPtr& pod
             {WritePurpose::Action::rejection, pod, "", result.retry_on});
 }
 
-// Sets the selected node on WaitForFirstConsumer PVCs. The pod is bound after they are.
+// Sets the selected node on WaitForFirstConsumer PVCs. Returns true if the pod has to wait until
+// they are bound.
 bool Scheduler::Impl::set_selected_node(const PodInfoPtr& pod, const std::string& node,
                                         Batch& batch) {
   if (pod->pvc_names.empty()) return false;

@@ -72,9 +72,9 @@ Scheduler::Impl::Impl(Env env, client::Client& client, client::InformerFactory& 
           "scheduler_pod_scheduling_sli_duration_seconds",
           "Time in seconds from a pod's first scheduling attempt until it is bound.",
           {1e-3, 1e-2, 1e-1, 1, 10, 100, 1000})),
-      scheduled_(attempts("scheduled")),
-      unschedulable_(attempts("unschedulable")),
-      failed_(attempts("error")) {
+      scheduled_(make_attempt_metrics("scheduled")),
+      unschedulable_(make_attempt_metrics("unschedulable")),
+      failed_(make_attempt_metrics("error")) {
   for (const ExtenderOptions& extender : options_.configuration.extenders) {
     extenders_.push_back(std::make_unique<Extender>(env, extender));
   }
@@ -128,7 +128,7 @@ void Scheduler::Impl::add_handlers() {
   });
 }
 
-Scheduler::Impl::AttemptMetrics Scheduler::Impl::attempts(const std::string& result) {
+Scheduler::Impl::AttemptMetrics Scheduler::Impl::make_attempt_metrics(const std::string& result) {
   return {env_.metrics->counter("scheduler_schedule_attempts_total",
                                 "Scheduling attempts, by result.", {"result"}, {result}),
           env_.metrics->histogram("scheduler_scheduling_attempt_duration_seconds",
@@ -286,7 +286,7 @@ Task<void> Scheduler::Impl::run() {
           // The earlier pods of the batch need not wait for the extender.
           Batch ready = std::exchange(batch, Batch());
           co_await write(std::move(ready));
-        } else if (!devices_.concerns(*pod)) {
+        } else if (!devices_.needs_devices(*pod)) {
           handle_result(*profile, pod, schedule_pod(*profile, pod, env_.random->next()), batch);
           continue;
         }

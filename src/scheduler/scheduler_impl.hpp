@@ -53,7 +53,7 @@ class Scheduler::Impl {
     metrics::Counter& count;
     metrics::Histogram& duration;
   };
-  AttemptMetrics attempts(const std::string& result);
+  AttemptMetrics make_attempt_metrics(const std::string& result);
   // Call before the pod leaves the queue or is requeued.
   void count_failure(AttemptMetrics& result, const std::string& uid);
   void observe_scheduled(const std::string& uid);

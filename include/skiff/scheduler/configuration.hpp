@@ -65,7 +65,7 @@ struct Configuration {
   // Returns PEM text given inline as base64 or as a file name; one of the two is "".
   using ReadPem = std::function<Result<std::string>(const std::string& base64, std::string file)>;
   // Fails with bad_request, naming the invalid field. Plugin names are validated later, by
-  // Scheduler::check(). `read` is called only for extenders with certificates.
+  // Scheduler::check(). `read` is called only for extenders' certificates and keys.
   static Result<Configuration> parse(const api::Value& document, const ReadPem& read = {});
 };
 

@@ -60,7 +60,7 @@ class Topology {
 
 class Snapshot {
  public:
-  // Change notifications for caches derived from the snapshot.
+  // Receives change notifications, for caches derived from the snapshot.
   class Observer {
    public:
     virtual ~Observer() = default;
@@ -68,7 +68,7 @@ class Snapshot {
     virtual void pod_count_changed(const PodInfo& pod, const NodeInfo& node, int delta) = 0;
     // The nominated or terminating pods of an existing node changed.
     virtual void nominations_or_victims_changed(const NodeInfo& node) = 0;
-    // A node, namespace or Service changed.
+    // A node, a namespace, a Service or dra_resources() changed.
     virtual void cluster_changed() = 0;
   };
   // `observer` must stay alive as long as the snapshot can change.

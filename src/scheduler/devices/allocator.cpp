@@ -91,7 +91,7 @@ struct DeviceSearch {
     return false;
   }
 
-  // Returns true if the device is allocated exclusively.
+  // Whether an exclusive allocation or this search's selection makes the device unavailable.
   bool in_use(const Device& device, const DeviceRequest& request, std::size_t claim) const {
     if (!request.admin && allocated_devices.is_exclusive(device.id)) return true;
     if (device.shared) return false;
@@ -248,9 +248,9 @@ struct DeviceSearch {
     for (std::size_t i = first; i < candidates.size(); ++i) {
       const Candidate& candidate = candidates[i];
       // If a device yielded no allocation, an identical one will not either.
-      const Device* kind = &candidate.slice->devices[candidate.device->first_identical];
-      const bool alike = !request.admin && !candidate.device->shared;
-      if (alike && failed.contains(kind)) continue;
+      const Device* representative = &candidate.slice->devices[candidate.device->first_identical];
+      const bool interchangeable = !request.admin && !candidate.device->shared;
+      if (interchangeable && failed.contains(representative)) continue;
       if (!matches(*candidate.device, request)) {
         if (error) return false;
         continue;
@@ -264,7 +264,7 @@ struct DeviceSearch {
       if (allocate_count(claim, index, request, taken + 1, i + 1)) return true;
       selection[claim].pop_back();
       if (error) return false;
-      if (alike) failed.insert(kind);
+      if (interchangeable) failed.insert(representative);
     }
     return false;
   }

@@ -55,13 +55,12 @@ struct SelectedDevice {
 // For each claim its devices, in the order of its requests.
 using DeviceSelection = std::vector<std::vector<SelectedDevice>>;
 
-struct DeviceSearch;
 class Allocator {
  public:
-  // `inventory` and `state` must outlive this object, and must not change while it is in use.
-  Allocator(const Inventory& inventory, const AllocatedDevices& state,
+  // `inventory` and `allocated` must outlive this object, and must not change while it is in use.
+  Allocator(const Inventory& inventory, const AllocatedDevices& allocated,
             std::vector<ClaimRequests> claims)
-      : inventory_(inventory), allocated_(state), claims_(std::move(claims)) {}
+      : inventory_(inventory), allocated_(allocated), claims_(std::move(claims)) {}
 
   // Fails with not_found if the node cannot satisfy the claims, unavailable if that is due to
   // inconsistent ResourceSlices, and bad_request for an invalid claim or class. May be stopped by a

@@ -1,6 +1,6 @@
-// The device searches of one scheduling attempt, by node. Filters cannot suspend, so a search that
-// is too expensive for the event loop is postponed, and the scheduler runs it on a worker thread
-// before it filters again (docs/decisions/0046-loop-allowance.md).
+// The device searches of one scheduling attempt, by node. Filter plugins cannot suspend, so a
+// search that is too expensive for the event loop is postponed, and the scheduler runs it on a
+// worker thread before it filters again (docs/decisions/0046-loop-allowance.md).
 #pragma once
 
 #include "devices/devices.hpp"

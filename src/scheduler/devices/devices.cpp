@@ -174,7 +174,7 @@ void Devices::on_claim(const ClaimPtr& old, const ClaimPtr& now) {
   claim_changed_(old, now);
 }
 
-ResourceClasses Devices::extended_of(const PodInfo& pod) const {
+ResourceClasses Devices::requested_extended_resources(const PodInfo& pod) const {
   ResourceClasses out;
   for (const auto& [resource, amount] : pod.requests.scalar) {
     const auto known = resources_.find(resource);
@@ -183,8 +183,8 @@ ResourceClasses Devices::extended_of(const PodInfo& pod) const {
   return out;
 }
 
-bool Devices::concerns(const PodInfo& pod) const {
-  return !pod.object->spec().resource_claims().empty() || !extended_of(pod).empty();
+bool Devices::needs_devices(const PodInfo& pod) const {
+  return !pod.object->spec().resource_claims().empty() || !requested_extended_resources(pod).empty();
 }
 
 std::vector<std::string> Devices::claim_names(corev1::Pod pod) {
@@ -216,7 +216,7 @@ PodDeviceClaims Devices::claims_for(const PodInfo& pod) const {
       out.unschedulable_reason = "devices of an earlier attempt are being deallocated";
   }
   if (!out.unschedulable_reason.empty()) return out;
-  out.extended = extended_of(pod);
+  out.extended = requested_extended_resources(pod);
   std::set<std::string> seen;  // several entries may name one claim, which is allocated once
   for (const auto entry : pod.object->spec().resource_claims()) {
     const auto name = claim_name(*pod.object, entry);
@@ -301,7 +301,7 @@ void Devices::release_unwritten(const PodInfo& pod) {
 }
 
 // Creates the ResourceClaim for extended resources and records it in the pod's status.
-Task<Result<void>> Devices::create_extended(PodInfoPtr pod) {
+Task<Result<void>> Devices::create_extended_resource_claim(PodInfoPtr pod) {
   auto reservation = reservations_.extract(extended_uid(pod->uid));
   const Document<ResourceClaim> claim = reservation.mapped().claim_to_create.value();
   Allocation allocation = reservation.mapped().allocation;
@@ -323,7 +323,7 @@ Task<Result<void>> Devices::create_extended(PodInfoPtr pod) {
   patch.edit().metadata().set_uid(pod->uid);
   const auto status = patch.edit().status().extended_resource_claim_status();
   // The claim lacks the resources that the node advertises itself.
-  const ExtendedResourceClaim all = extended_resource_claim(*pod->object, extended_of(*pod));
+  const ExtendedResourceClaim all = extended_resource_claim(*pod->object, requested_extended_resources(*pod));
   for (const auto& mapping : all.mappings) {
     const auto is_mapped = [&](auto request) { return request.name() == mapping->request_name(); };
     if (std::ranges::any_of(claim->spec().devices().requests(), is_mapped))
@@ -337,7 +337,7 @@ Task<Result<void>> Devices::create_extended(PodInfoPtr pod) {
 
 Task<Result<void>> Devices::bind(PodInfoPtr pod) {
   if (reservations_.contains(extended_uid(pod->uid))) {
-    SKIFF_CO_CHECK(co_await create_extended(pod));
+    SKIFF_CO_CHECK(co_await create_extended_resource_claim(pod));
   }
   for (const std::string& name : claim_names(*pod->object)) {
     const Ptr<ResourceClaim> claim = claims_.get(pod->key.ns, name);

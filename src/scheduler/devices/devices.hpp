@@ -50,7 +50,7 @@ class Devices {
   // The extended resources that DeviceClasses provide.
   const ResourceClasses& extended_resources() const noexcept { return resources_; }
   // Whether the pod has ResourceClaims or requests one of extended_resources().
-  bool concerns(const PodInfo& pod) const;
+  bool needs_devices(const PodInfo& pod) const;
 
   // How long devices may take to meet their bindingConditions.
   void set_binding_timeout(Duration timeout) { binding_timeout_ = timeout; }
@@ -96,8 +96,8 @@ class Devices {
   void on_claim(const ClaimPtr& old, const ClaimPtr& now);
   void change_outside_attempt(std::function<void()> change);
   void release(Allocation allocation);
-  ResourceClasses extended_of(const PodInfo& pod) const;  // that the pod requests
-  Task<Result<void>> create_extended(PodInfoPtr pod);
+  ResourceClasses requested_extended_resources(const PodInfo& pod) const;
+  Task<Result<void>> create_extended_resource_claim(PodInfoPtr pod);
   Task<Result<void>> bind_claim(PodInfoPtr pod, ClaimPtr claim,
                                 std::optional<Allocation> allocation);
   Task<Result<void>> wait_ready(PodInfoPtr pod);

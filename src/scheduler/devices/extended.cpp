@@ -38,7 +38,7 @@ class RequestBuilder {
     std::vector<std::size_t> need_more;
     for (std::size_t i = 0; i < init_count_; ++i) {
       if (api::is_sidecar(containers_[i])) continue;
-      const Request extra = request_beyond(i, reuse(i));
+      const Request extra = request_beyond(i, map_reusable_requests(i));
       if (extra.name.empty()) continue;
       need_more.push_back(i);
       if (extra.count > shared_by_init_.count) shared_by_init_ = extra;
@@ -74,7 +74,7 @@ class RequestBuilder {
   }
 
   // Reuses devices of later containers and returns their number.
-  std::int64_t reuse(std::size_t i) {
+  std::int64_t map_reusable_requests(std::size_t i) {
     std::int64_t sum = 0;
     for (std::size_t later = i; later < long_running_.size() && sum < wanted(i); ++later) {
       if (long_running_[later].name.empty()) continue;

@@ -95,7 +95,6 @@ class Inventory {
   // Returns the pools with devices for the node, sorted by name, except that pools with
   // bindingConditions come last. Valid until the next change.
   std::vector<Pool> pools_of(const NodeInfo& node) const;
-  bool empty() const noexcept { return pools_.empty(); }
 
  private:
   using Slices = std::map<std::string, Slice>;  // by name

@@ -10,7 +10,7 @@ Status DynamicResources::pre_enqueue(const PodInfo& pod) const {
 
 void DynamicResources::pre_filter(CycleState& cycle, const PodInfo& pod, const Snapshot&) const {
   last_.reset();
-  if (!devices_.concerns(pod)) return;
+  if (!devices_.needs_devices(pod)) return;
   last_ = devices_.attempt_for(pod);
   auto state = std::make_unique<State>();
   state->attempt = last_;

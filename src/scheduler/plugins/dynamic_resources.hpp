@@ -28,7 +28,7 @@ class DynamicResources final : public PreEnqueuePlugin,
   std::int64_t score(const CycleState&, const PodInfo&, const NodeInfo&) const override;
   void normalize_score(const CycleState&, const PodInfo&, const std::vector<const NodeInfo*>&,
                        std::vector<std::int64_t>&) const override;
-  bool is_interested(const PodInfo& pod) const override { return devices_.concerns(pod); }
+  bool is_interested(const PodInfo& pod) const override { return devices_.needs_devices(pod); }
   void reserve(const PodInfo&, const std::string& node) override;
   Task<Result<void>> pre_bind(PodInfoPtr, std::string node) override;
   void post_bind(const PodInfo&, const std::string& node) override;

@@ -174,9 +174,9 @@ std::int64_t NodeResourcesFit::score(const CycleState&, const PodInfo& pod,
     const std::int64_t wanted = r.amount_in(want);
     const std::int64_t capacity = r.amount_in(node.allocatable);
     if (capacity <= 0 || (wanted == 0 && r.kind == WeightedResource::Kind::scalar)) continue;
-    const std::int64_t rated = score_resource(r.amount_in(used) + wanted, capacity);
-    if (exact && rated == 0) continue;  // ignored, as upstream
-    sum += rated * r.weight;
+    const std::int64_t resource_score = score_resource(r.amount_in(used) + wanted, capacity);
+    if (exact && resource_score == 0) continue;  // ignored, as upstream
+    sum += resource_score * r.weight;
     weights += r.weight;
   }
   return weights > 0 ? sum / weights : 0;

@@ -31,7 +31,7 @@ struct CsiVolume {
   auto operator<=>(const CsiVolume&) const = default;
 };
 
-// Answers the volume plugins' questions from the informers' caches.
+// Looks up storage objects for the volume plugins in the informers' caches.
 class Storage {
  public:
   // Construct before InformerFactory::start(). `changed` is called with the namespace and name of a
@@ -45,7 +45,7 @@ class Storage {
   bool is_read_write_once_pod(const std::string& ns, const std::string& claim) const;
   // Adds the CSI volumes that the pod has or will have.
   void add_csi_volumes(const PodInfo& pod, std::set<CsiVolume>& out) const;
-  // Whether the driver is not on the node, and its CSIDriver asks to keep pods away then.
+  // Whether the driver is not on the node, and its CSIDriver has preventPodSchedulingIfMissing.
   bool lacks_required_driver(const std::string& node, const std::string& driver) const;
   // Driver -> how many of its volumes the node can attach.
   std::vector<std::pair<std::string, std::int64_t>> volume_limits(const std::string& node) const;

@@ -30,7 +30,7 @@ constexpr std::string_view kZoneLabels[][2] = {
     {"failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region"},
 };
 
-std::int64_t uses(const PodInfo& pod, const std::set<std::string>& claims) {
+std::int64_t count_claim_uses(const PodInfo& pod, const std::set<std::string>& claims) {
   return std::count_if(pod.pvc_names.begin(), pod.pvc_names.end(),
                        [&](const std::string& claim) { return claims.contains(claim); });
 }
@@ -113,7 +113,7 @@ void VolumeRestrictions::pre_filter(CycleState& cycle, const PodInfo& pod,
   for (const NodeInfo* node : snapshot.nodes()) {
     if (state->claims.empty()) break;
     for (const PodInfoPtr& other : node->pods) {
-      if (other->key.ns == pod.key.ns) state->used += uses(*other, state->claims);
+      if (other->key.ns == pod.key.ns) state->used += count_claim_uses(*other, state->claims);
     }
   }
   cycle.write(slot_, std::move(state));
@@ -123,7 +123,7 @@ void VolumeRestrictions::update_with_pod(CycleState& cycle, const PodInfo& pod,
                                          const PodInfo& other, const NodeInfo&, int delta) const {
   auto* state = cycle.read<VolumeRestrictionsState>(slot_);
   if (state == nullptr || other.key.ns != pod.key.ns) return;
-  state->used += delta * uses(other, state->claims);
+  state->used += delta * count_claim_uses(other, state->claims);
 }
 
 Status VolumeRestrictions::filter(const CycleState& cycle, const PodInfo&,
