@@ -131,7 +131,7 @@ struct Proxy::State {
   std::unique_ptr<UserspaceProxy> userspace_proxy;  // used instead of nftables
   std::optional<TypedInformer<Node>> nodes;         // all nodes, for the userspace proxy
   std::set<NamespacedName> dirty, dirty_pods;
-  std::optional<std::string> zone;  // of the Node; a worker thread may be using the tables
+  std::optional<std::string> zone;  // kept here because a worker thread may be using the tables
   LocalNode local_node;             // likewise
   bool first_sync = true;
   std::size_t large_endpoints = 0;  // of the large Services in the last sync

@@ -55,7 +55,6 @@ class Table {
   const HealthMap& health() const noexcept { return health_; }
   std::size_t service_ports() const noexcept { return ports_.size(); }
   std::size_t endpoints() const noexcept { return endpoints_; }
-  const Options& options() const noexcept { return options_; }
   bool v6() const noexcept { return v6_; }
 
  private:

@@ -11,7 +11,7 @@
 // addresses with source ranges, session affinity ClientIP, internal and external traffic policy
 // Local, topology hints (KEP-2433, KEP-3015), terminating endpoints (KEP-1669), TCP, UDP and SCTP.
 // Connections to a service without endpoints are refused; with none on this node under policy
-// Local, dropped. Flow of the nftables mode: KEP-3866.
+// Local, dropped. Upstream's nftables mode is KEP-3866.
 //
 // At start the table is rebuilt whole in one transaction that replaces the table of an earlier run:
 // traffic sees either the old or the new rules. The table stays when skiff stops. A rejected
@@ -72,7 +72,7 @@ struct Statistics {
 
 class Proxy {
  public:
-  // Gets the Service and EndpointSlice informers, so construct before the factory's start().
+  // Gets informers, so construct before the factory's start().
   Proxy(Env env, client::InformerFactory& informers, Options options);
   ~Proxy();
 

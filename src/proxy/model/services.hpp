@@ -36,7 +36,7 @@ struct ServicePort {
   IpAddress cluster_ip;
   std::vector<IpAddress> external_ips;
   std::vector<IpAddress> load_balancer_ips;
-  bool limits_sources = false;  // load balancer addresses are restricted to these source ranges
+  bool limits_sources = false;  // load balancer addresses are restricted to `source_ranges`
   std::vector<Prefix> source_ranges;
   bool internal_local = false;
   bool external_local = false;
@@ -86,11 +86,11 @@ struct NodeTopology {
   std::string node, zone;
 };
 
-// The ports of a Service's EndpointSlices by name. The slices must outlive it.
 struct SlicePort {
   discoveryv1::EndpointSlice slice;
   discoveryv1::EndpointPort port;
 };
+// The ports of a Service's EndpointSlices by name. The slices must outlive it.
 using SlicePorts = std::multimap<std::string_view, SlicePort>;
 SlicePorts index_ports(const std::vector<discoveryv1::EndpointSlice>& slices);
 

@@ -1,6 +1,6 @@
 // Resets clients' connections to API servers that have left the Service default/kubernetes. A
-// server leaves when it is silent, cut off or stuck; its clients would otherwise wait for minutes,
-// or watch without receiving events.
+// server leaves when it is down, partitioned or stalled; its clients would otherwise wait for
+// minutes, or watch without receiving events.
 #pragma once
 
 #include <optional>

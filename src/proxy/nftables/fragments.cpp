@@ -45,8 +45,8 @@ Rule& look_up_frontend(Rule& rule, const IpHeader& ip, FrontendKind frontend) {
   return rule.map(name_of(frontend), kKey, kFrontend);
 }
 
-Rule& from_this_node(Rule& rule, bool yes) {
-  return rule.source_type(kScratch).compare_u32(yes ? Compare::eq : Compare::neq, kScratch,
+Rule& from_this_node(Rule& rule, bool is_local) {
+  return rule.source_type(kScratch).compare_u32(is_local ? Compare::eq : Compare::neq, kScratch,
                                                 kTypeLocal);
 }
 

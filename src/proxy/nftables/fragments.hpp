@@ -54,10 +54,10 @@ Rule& load_node_port(Rule& rule);
 // that register is not used in keys, and the others are loaded with placeholders of the right
 // length, which the lookup overwrites. `nft list` shows the placeholders: "meta mark".
 Rule& look_up_frontend(Rule& rule, const IpHeader& ip, FrontendKind frontend);
-// The rest use kScratch and leave the others alone.
+// These three overwrite only kScratch.
 Rule& mark_for_masquerade(Rule& rule);
 Rule& only_new(Rule& rule);
-Rule& from_this_node(Rule& rule, bool yes);
+Rule& from_this_node(Rule& rule, bool is_local);
 
 inline Verdict jump(std::string chain) { return {Verdict::Type::jump, std::move(chain)}; }
 inline Verdict go_to(std::string chain) { return {Verdict::Type::go, std::move(chain)}; }

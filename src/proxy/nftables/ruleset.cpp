@@ -69,15 +69,15 @@ class ItemsWriter {
     return slot;
   }
 
-  // Maps an address or node port to a pool, through the selection chain for the pool's size.
+  // Maps an address or node port to a pool, through the picker chain for the pool's size.
   void map_to_pool(FrontendKind frontend, Slot slot, const Pool& pool, std::uint32_t flags) {
     const auto count = static_cast<std::uint32_t>(pool.targets.size());
     const PoolShape shape{count, count == 0 ? 0 : port_.affinity_seconds};
-    ElementValue held;
+    ElementValue element;
     for (const std::uint32_t v : {0U, pool.id, shape.count, shape.affinity_seconds, flags}) {
-      nft::append_mark(held.value, v);
+      nft::append_mark(element.value, v);
     }
-    items_.elements[std::move(slot)] = std::move(held);
+    items_.elements[std::move(slot)] = std::move(element);
     if (count == 0) return;  // the base rules have the verdict for empty pools
     Slot picker{picker_map(frontend), {}};
     nft::append_mark(picker.key, shape.count);
@@ -138,7 +138,7 @@ class ItemsWriter {
   Items items_;
 };
 
-// Node port and addresses for clients from outside.
+// Adds the node port, external IPs and load balancer IPs.
 void add_external(ItemsWriter& w, const ServicePort& port, const Backends& backends,
                   const Pool& cluster, const Pool& local, const std::string& reject_set) {
   const std::uint32_t flags = port.external_local ? kMasqueradeNode : kMasqueradeAll;

@@ -17,8 +17,8 @@ std::uint32_t word_at(const netlink::Bytes& bytes, std::size_t at) {
   return word;
 }
 
-// Jumps to `yes` instructions behind itself when the source is in the range, else falls through.
-void match(std::vector<sock_filter>& out, const Prefix& range, std::uint32_t yes) {
+// Appends code that skips the next `skip` instructions if the source is in the range.
+void skip_if_source_in(std::vector<sock_filter>& out, const Prefix& range, std::uint32_t skip) {
   const netlink::Bytes mask = range.mask();
   const auto address = range.address.view();
   const netlink::Bytes bytes(address.begin(), address.end());
@@ -32,7 +32,7 @@ void match(std::vector<sock_filter>& out, const Prefix& range, std::uint32_t yes
     misses.push_back(out.size());
     out.push_back(BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, word_at(bytes, at) & bits, 0, 0));
   }
-  out.push_back(BPF_STMT(BPF_JMP | BPF_JA, yes));
+  out.push_back(BPF_STMT(BPF_JMP | BPF_JA, skip));
   for (const std::size_t miss : misses) {
     out[miss].jf = static_cast<std::uint8_t>(out.size() - miss - 1);
   }
@@ -45,7 +45,7 @@ void require_source(std::vector<sock_filter>& out, const std::vector<Prefix>& ra
   for (auto range = ranges.rbegin(); range != ranges.rend(); ++range) {
     if (range->address.v6 != v6) continue;
     std::vector<sock_filter> one;
-    match(one, *range, static_cast<std::uint32_t>(rest.size()));
+    skip_if_source_in(one, *range, static_cast<std::uint32_t>(rest.size()));
     one.insert(one.end(), rest.begin(), rest.end());
     rest = std::move(one);
   }
@@ -67,7 +67,7 @@ std::vector<sock_filter> frontend_filter(const Frontend& frontend, bool v6,
   out.push_back(BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, kLoopback, 0, 1));
   out.push_back(accept);
   if (const Prefix* node = local_sources.node.of(v6)) {
-    match(out, *node, 1);
+    skip_if_source_in(out, *node, 1);
     out.push_back(BPF_STMT(BPF_JMP | BPF_JA, 1));
     out.push_back(accept);
   }

@@ -22,8 +22,8 @@ namespace {
 constexpr const char* kOuter = "skiff-services";
 constexpr const char* kInner = "eth0";
 
-// The link's own network: the node has its first address, the namespace the second. Neither leaves
-// the machine.
+// The link's own network: the node has its first host address, the namespace the second. Neither
+// leaves the machine.
 Prefix link_range(bool v6) {
   return v6 ? *Prefix::parse("fd73:6b69:6666::/126") : *Prefix::parse("169.254.43.0/30");
 }
@@ -123,12 +123,12 @@ Result<void> ServiceNamespace::reconnect() {
   SKIFF_CHECK(set_link_up(inside, 1));
   SKIFF_CHECK(set_link_up(inside, inner_));
   SKIFF_CHECK(set_link_up(outside, outer_));
-  for (const bool family : {false, true}) {
-    if (!(family ? v6_ : v4_)) continue;
-    SKIFF_CHECK(outside.add_address(outer_, link_address(family, 1)));
-    SKIFF_CHECK(inside.add_address(inner_, link_address(family, 2)));
+  for (const bool v6 : {false, true}) {
+    if (!(v6 ? v6_ : v4_)) continue;
+    SKIFF_CHECK(outside.add_address(outer_, link_address(v6, 1)));
+    SKIFF_CHECK(inside.add_address(inner_, link_address(v6, 2)));
     RouteEntry default_route;
-    default_route.gateway = link_address(family, 1).address;
+    default_route.gateway = link_address(v6, 1).address;
     default_route.interface = inner_;
     SKIFF_CHECK(inside.add_route(default_route));
   }

@@ -37,7 +37,7 @@ class Datagram {
   Datagram& operator=(const Datagram&) = delete;
 
   // Returns false if no datagram is pending.
-  bool receive(int fd, SocketAddress* from, IpAddress* requested) {
+  bool receive(int fd, SocketAddress* from, IpAddress* destination) {
     head_.msg_name = from->data();
     head_.msg_namelen = static_cast<socklen_t>(from->capacity());
     head_.msg_controllen = control_.size();
@@ -49,12 +49,12 @@ class Datagram {
       if (c->cmsg_level == IPPROTO_IP && c->cmsg_type == IP_PKTINFO) {
         in_pktinfo info{};
         std::memcpy(&info, CMSG_DATA(c), sizeof info);
-        *requested = IpAddress::v4(ntohl(info.ipi_addr.s_addr));
+        *destination = IpAddress::v4(ntohl(info.ipi_addr.s_addr));
       } else if (c->cmsg_level == IPPROTO_IPV6 && c->cmsg_type == IPV6_PKTINFO) {
         in6_pktinfo info{};
         std::memcpy(&info, CMSG_DATA(c), sizeof info);
-        requested->v6 = true;
-        std::memcpy(requested->bytes.data(), &info.ipi6_addr, requested->bytes.size());
+        destination->v6 = true;
+        std::memcpy(destination->bytes.data(), &info.ipi6_addr, destination->bytes.size());
       }
     }
     return true;
@@ -116,9 +116,9 @@ UdpProxy::~UdpProxy() = default;
 
 std::shared_ptr<UdpProxy::Flow> UdpProxy::flow_for(const std::shared_ptr<Descriptor>& frontend,
                                                    const SocketAddress& client,
-                                                   const IpAddress& requested,
+                                                   const IpAddress& destination,
                                                    const Choose& choose) {
-  const Key key{frontend.get(), client, requested};
+  const Key key{frontend.get(), client, destination};
   const auto known = flows_.find(key);
   if (known != flows_.end()) return known->second;
   const std::optional<Target> target = choose(target_of(client).address);
@@ -152,10 +152,10 @@ Task<void> UdpProxy::serve(std::shared_ptr<Descriptor> frontend, Choose choose) 
     if (ec) break;
     for (int i = 0; i < kDatagramsPerWakeup; ++i) {
       SocketAddress client;
-      IpAddress requested;
+      IpAddress destination;
       Datagram datagram(packet_.data(), packet_.size());
-      if (!datagram.receive(frontend->native_handle(), &client, &requested)) break;
-      const auto flow = flow_for(frontend, client, requested, choose);
+      if (!datagram.receive(frontend->native_handle(), &client, &destination)) break;
+      const auto flow = flow_for(frontend, client, destination, choose);
       if (!flow) continue;
       flow->used = env_.clock->now();
       flow->lease.touch();
@@ -166,7 +166,7 @@ Task<void> UdpProxy::serve(std::shared_ptr<Descriptor> frontend, Choose choose) 
 }
 
 Task<void> UdpProxy::relay_replies(Key key, std::shared_ptr<Flow> flow) {
-  const auto& [frontend, client, requested] = key;
+  const auto& [frontend, client, destination] = key;
   boost::system::error_code ec;
   for (;;) {
     co_await flow->socket.async_wait(Descriptor::wait_read,
@@ -180,7 +180,7 @@ Task<void> UdpProxy::relay_replies(Key key, std::shared_ptr<Flow> flow) {
     flow->lease.touch();
     flow->responded = true;
     Datagram datagram(packet_.data(), static_cast<std::size_t>(n));
-    datagram.send(flow->frontend->native_handle(), client, requested);
+    datagram.send(flow->frontend->native_handle(), client, destination);
   }
   forget(key, flow.get());
 }

@@ -36,7 +36,7 @@ class UdpProxy {
   using Flows = std::map<Key, std::shared_ptr<Flow>>;
 
   std::shared_ptr<Flow> flow_for(const std::shared_ptr<Descriptor>& frontend,
-                                 const SocketAddress& client, const IpAddress& requested,
+                                 const SocketAddress& client, const IpAddress& destination,
                                  const Choose& choose);
   Task<void> relay_replies(Key key, std::shared_ptr<Flow> flow);
   void forget(const Key& key, const Flow* flow);

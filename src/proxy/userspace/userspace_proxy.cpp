@@ -131,7 +131,7 @@ struct UserspaceProxy::State {
   void change(const FrontendKey& key, Listener& listener, Frontend frontend);
   void install(OpenRequest& request, Frontend frontend);
   void report_error(const FrontendKey& key, const std::string& reason);
-  Task<void> prepare(std::set<IpAddress> addresses, std::set<IpAddress> other_nodes);
+  Task<void> sync_service_addresses(std::set<IpAddress> addresses, std::set<IpAddress> other_nodes);
   Task<void> accept(ListenerPtr listener);
   Task<void> relay_client(ListenerPtr listener, int fd);
   Task<bool> connect(TcpSocket* socket, Target target);
@@ -183,10 +183,10 @@ void UserspaceProxy::State::install(OpenRequest& request, Frontend frontend) {
   if (key.protocol == Protocol::tcp) {
     tasks.spawn("Service frontend", accept(listener));
   } else {
-    UdpProxy::Choose where = [this, listener](const IpAddress& client) {
+    UdpProxy::Choose choose_endpoint = [this, listener](const IpAddress& client) {
       return choose(*listener, client);
     };
-    tasks.spawn("Service frontend", udp.serve(socket, std::move(where)));
+    tasks.spawn("Service frontend", udp.serve(socket, std::move(choose_endpoint)));
   }
 }
 
@@ -209,9 +209,9 @@ Task<void> UserspaceProxy::State::accept(ListenerPtr listener) {
 
 Task<bool> UserspaceProxy::State::connect(TcpSocket* socket, Target target) {
   const SocketAddress to = socket_address(target);
-  const asio::ip::tcp::endpoint there(to.address(), to.port());
+  const asio::ip::tcp::endpoint destination(to.address(), to.port());
   boost::system::error_code ec;
-  co_await socket->async_connect(there, asio::redirect_error(asio::use_awaitable, ec));
+  co_await socket->async_connect(destination, asio::redirect_error(asio::use_awaitable, ec));
   co_return !ec;
 }
 
@@ -247,7 +247,7 @@ Task<void> UserspaceProxy::State::relay_client(ListenerPtr listener, int fd) {
 }
 
 // Assigns the virtual IPs in the Service network namespace.
-Task<void> UserspaceProxy::State::prepare(std::set<IpAddress> addresses,
+Task<void> UserspaceProxy::State::sync_service_addresses(std::set<IpAddress> addresses,
                                           std::set<IpAddress> other_nodes) {
   auto inspect = [] { return own_addresses(); };
   auto found = co_await env.blocking->run(std::move(inspect));
@@ -282,7 +282,7 @@ UserspaceProxy::~UserspaceProxy() = default;
 
 Task<void> UserspaceProxy::sync(Frontends wanted, std::set<IpAddress> other_nodes) {
   State& s = *state_;
-  co_await s.prepare(std::move(wanted.addresses), other_nodes);
+  co_await s.sync_service_addresses(std::move(wanted.addresses), other_nodes);
   const auto on_host = [&s](const FrontendKey& key) {
     return !key.address || s.own.contains(*key.address);
   };

@@ -23,10 +23,10 @@ class UserspaceProxy {
   UserspaceProxy(Env env, netlink::Ranges cluster);
   ~UserspaceProxy();  // after stop()
 
-  // Opens, updates and closes frontends to match `wanted`. Established connections are kept; UDP
-  // clients of a removed endpoint move to another. Addresses in `other_nodes` belong to other nodes
-  // and are skipped. A failure to open is logged once and retried on the next call. Also restores
-  // the link and routes that another program has changed.
+  // Opens, updates and closes frontends to match `wanted`. Established connections are kept, except
+  // those to removed API servers; UDP clients of a removed endpoint move to another. Addresses in
+  // `other_nodes` belong to other nodes and are skipped. A failure to open is logged once and
+  // retried on the next call. Also restores the link and routes that another program has changed.
   Task<void> sync(Frontends wanted, std::set<IpAddress> other_nodes);
   // Closes the frontends and ends all connections.
   Task<void> stop();

@@ -56,7 +56,7 @@ TEST_CASE("a service has a frontend for each of its addresses, and one on the no
   CHECK_FALSE(frontends.open.at(at(nullptr, 30080)).sources.has_value());
 }
 
-TEST_CASE("a Service without endpoints has no frontend, and Local policy holds external clients") {
+TEST_CASE("a Service without endpoints has no frontend, and Local policy drops external clients") {
   const LocalSources local_sources{*netlink::Prefix::parse("10.42.0.0/16"), {}};
   CHECK(frontends_of(kBalanced, "").open.empty());
   CHECK(frontends_of(kBalanced, "").addresses.size() == 2);
@@ -93,7 +93,7 @@ TEST_CASE("session affinity lasts until the endpoint is removed or it times out"
   const auto first = draw(100);
   for (int i = 0; i < 20; ++i) CHECK(draw(100) == first);
   clock.run_for(io, 99s);
-  CHECK(draw(100) == first);  // and its time begins anew
+  CHECK(draw(100) == first);  // and its timeout restarts
   clock.run_for(io, 99s);
   CHECK(draw(100) == first);
   std::erase(pool.targets, *first);
