@@ -7,7 +7,7 @@ namespace {
 
 // In seconds. Short, so that changed records are seen soon.
 constexpr std::uint32_t kMaxTtl = 300, kMaxNegativeTtl = 30;
-// Larger responses are not cached. A pod chooses the names, and so the servers that answer.
+// Larger responses are not cached. A pod can query a nameserver that it controls.
 constexpr std::size_t kMaxRecords = 100, kMaxRecordBytes = 4096;
 
 std::string key_of(const QueryKey& requested) {

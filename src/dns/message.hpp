@@ -24,7 +24,7 @@ std::string text_of(std::string_view name);
 Name lower(Name name);
 bool same_name(std::string_view a, std::string_view b) noexcept;  // case-insensitive
 // Whether `name` is `zone` or below it.
-bool is_below(std::string_view name, std::string_view zone) noexcept;
+bool is_subdomain(std::string_view name, std::string_view zone) noexcept;
 // Views into `name`, from the left.
 std::vector<std::string_view> labels_of(std::string_view name);
 

@@ -57,7 +57,7 @@ bool same_name(std::string_view a, std::string_view b) noexcept {
                     [](char x, char y) { return fold(x) == fold(y); });
 }
 
-bool is_below(std::string_view name, std::string_view zone) noexcept {
+bool is_subdomain(std::string_view name, std::string_view zone) noexcept {
   while (name.size() > zone.size()) {
     name.remove_prefix(static_cast<std::size_t>(static_cast<unsigned char>(name[0])) + 1);
   }

@@ -29,7 +29,7 @@ netlink::Bytes address_bytes(const netlink::IpAddress& address) {
   return bytes;
 }
 
-nft::Rule match_rewritten(const PortRewrite& rewrite, const netlink::IpAddress& address,
+nft::Rule match_original_port(const PortRewrite& rewrite, const netlink::IpAddress& address,
                           std::uint8_t protocol) {
   const nft::Reg r{0};
   nft::Rule rule;
@@ -46,7 +46,7 @@ nft::Rule rewrite_rule(const PortRewrite& rewrite, const netlink::IpAddress& add
                        std::uint8_t protocol) {
   const nft::Reg r{0};
   const std::uint32_t checksum_offset = protocol == IPPROTO_TCP ? 16 : 6;
-  nft::Rule rule = match_rewritten(rewrite, address, protocol);
+  nft::Rule rule = match_original_port(rewrite, address, protocol);
   rule.load(r, port_bytes(rewrite.to)).set_transport(rewrite.port_offset, 2, r, checksum_offset);
   return rule;
 }
@@ -85,7 +85,7 @@ nft::Batch PortRedirect::install_batch() const {
   batch.add_chain("pod", nft::BaseChain{"nat", nft::Hook::prerouting, nft::kPriorityDstnat - 10});
   for (const std::uint8_t protocol : {IPPROTO_UDP, IPPROTO_TCP}) {
     const nft::Reg r{0};
-    nft::Rule rule = match_rewritten(queries, address_, protocol);
+    nft::Rule rule = match_original_port(queries, address_, protocol);
     batch.add_rule("pod", rule.load(r, address_bytes(*pod_)).dnat(ip.family, r, std::nullopt));
   }
   return batch;

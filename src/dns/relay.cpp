@@ -39,7 +39,7 @@ std::optional<std::string> queried_name(std::string_view packet) {
 }
 
 std::string respond_with(std::string_view query, const std::vector<netlink::IpAddress>& addresses) {
-  constexpr std::uint32_t kSeconds = 5;
+  constexpr std::uint32_t kRelayTtlSeconds = 5;
   const auto parsed = parse_message(query);
   if (!parsed) return "";
   Message response = reply_to(*parsed);
@@ -48,7 +48,7 @@ std::string respond_with(std::string_view query, const std::vector<netlink::IpAd
   for (const netlink::IpAddress& address : addresses) {
     if (address.v6 || parsed->question.type != type::a) continue;
     response.answer.push_back(
-        {parsed->question.name, type::a, kClassIn, kSeconds, record_data(address)});
+        {parsed->question.name, type::a, kClassIn, kRelayTtlSeconds, record_data(address)});
   }
   return encode(response);
 }

@@ -208,7 +208,7 @@ struct Server::State {
   Resolver resolver;
   client::TypedInformer<api::corev1::Node> nodes;
   UpstreamNodes upstream_nodes;
-  // Forwarded queries keep their port open, because a pod's can end before them.
+  // Forwarded queries keep their port open, because the DNS pod can go away before they finish.
   struct Port : std::enable_shared_from_this<Port> {
     explicit Port(const Executor& executor) : datagrams(executor), listener(executor) {}
     Descriptor datagrams, listener;
@@ -333,7 +333,7 @@ Task<void> Server::State::follow_pod(PortRedirect* redirect) {
   }
 }
 
-// Returns only to be tried again. Without the pod, queries are answered on the host.
+// Returns only after a failure, for a retry. Without the pod, queries are answered on the host.
 Task<void> Server::State::serve_in_pod(PortRedirect* redirect,
                                        const sys::PodNamespace::State* pod) {
   constexpr Duration kPodRetryDelay = 5s;
@@ -357,11 +357,11 @@ Task<void> Server::State::serve_in_pod(PortRedirect* redirect,
     log::warn("dns", "failed to serve in the DNS pod, so NetworkPolicies cannot select it",
               {{"error", opened ? installed.error() : opened.error()}});
   }
-  Task<void> keeping = redirect->repair_on_change(env);
+  Task<void> serving = redirect->repair_on_change(env);
   if (!opened || !installed)
-    keeping = race(std::move(keeping), env.clock->sleep_for(kPodRetryDelay));
-  if (port) keeping = race(std::move(keeping), race(serve_datagrams(&*port), accept(&*port)));
-  co_await std::move(keeping);
+    serving = race(std::move(serving), env.clock->sleep_for(kPodRetryDelay));
+  if (port) serving = race(std::move(serving), race(serve_datagrams(&*port), accept(&*port)));
+  co_await std::move(serving);
 }
 
 void Server::State::handle_datagram(std::string_view packet, const SocketAddress& from, Port& port,

@@ -1,4 +1,4 @@
-// The ConfigMap kube-system/kube-dns, in the form that Kubernetes' own DNS servers read.
+// Parses the ConfigMap kube-system/kube-dns: kube-dns's keys, and skiff's `hosts` and `rewrites`.
 
 #include "skiff/base/text.hpp"
 #include "upstream.hpp"

@@ -45,8 +45,9 @@ class Upstream {
   // for the host's.
   Upstream(Env env, std::vector<netlink::IpAddress> own_addresses, std::string resolv_conf);
 
-  // Returns the first response, trying the last successful nameserver first. The list is reloaded
-  // periodically, since laptops change networks. Fails with unavailable if none responds.
+  // Returns the first response other than SERVFAIL or REFUSED, or else the last result. Tries the
+  // last successful nameserver first. The list is reloaded periodically, since laptops change
+  // networks. Fails with unavailable if none responds.
   Task<Result<Message>> exchange(QueryKey requested);
 
   void configure(Settings settings) { settings_ = std::move(settings); }

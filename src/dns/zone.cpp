@@ -60,8 +60,8 @@ void prepend(Name& name, std::string_view label) {
 
 // "7.0.42.10.in-addr.arpa", or 32 nibbles below ip6.arpa.
 std::optional<IpAddress> address_of_reverse(const Name& name) {
-  const bool v6 = is_below(name, kReverse6);
-  if (!v6 && !is_below(name, kReverse4)) return std::nullopt;
+  const bool v6 = is_subdomain(name, kReverse6);
+  if (!v6 && !is_subdomain(name, kReverse4)) return std::nullopt;
   const auto labels = labels_of(name);
   if (labels.size() != (v6 ? 34 : 6)) return std::nullopt;
   IpAddress ip;
@@ -334,7 +334,7 @@ Zone::Zone(client::InformerFactory& informers, Name domain, const Options& optio
 }
 
 bool Zone::owns(const Name& name) const {
-  if (is_below(name, domain_)) return true;
+  if (is_subdomain(name, domain_)) return true;
   const auto ip = address_of_reverse(name);
   return ip && (service_cidr_.contains(*ip) || cluster_cidr_.contains(*ip));
 }
@@ -344,13 +344,13 @@ void Zone::answer(const Question& question, Message& reply) const {
   Lookup lookup(*this, question, reply);
   const std::size_t before = reply.answer.size();
   Name apex = domain_;
-  if (is_below(question.name, domain_)) {
+  if (is_subdomain(question.name, domain_)) {
     const Name name = lower(question.name);
     const auto labels = labels_of(name);
     const std::size_t relative_labels = labels.size() - labels_of(domain_).size();
     lookup.forward(Labels(labels).first(relative_labels));
   } else {
-    apex = is_below(question.name, kReverse6) ? kReverse6 : kReverse4;
+    apex = is_subdomain(question.name, kReverse6) ? kReverse6 : kReverse4;
     if (const auto ip = address_of_reverse(question.name)) lookup.reverse(*ip);
   }
   reply.rcode = lookup.exists() ? Rcode::ok : Rcode::no_such_name;

@@ -12,7 +12,7 @@ void check_names(const dns::Message& m) {
   for (const auto* records : {&m.answer, &m.authority, &m.additional}) {
     for (const dns::Record& r : *records) {
       SKIFF_ASSERT(!r.name.empty() && r.name.size() <= 255, "a name has a wire form");
-      SKIFF_ASSERT(dns::is_below(r.name, std::string(1, '\0')), "a name ends in the root");
+      SKIFF_ASSERT(dns::is_subdomain(r.name, std::string(1, '\0')), "a name ends in the root");
     }
   }
 }

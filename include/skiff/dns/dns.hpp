@@ -51,12 +51,13 @@ struct Options {
 
 class Server {
  public:
-  // Gets the Service and EndpointSlice informers, so construct before the factory's start().
+  // Gets informers, so construct before the factory's start().
   Server(Env env, client::InformerFactory& informers, Options options);
   ~Server();
 
-  // Assigns the addresses and binds the ports. If the port is in use, nftables rules redirect
-  // queries to another. Fails with forbidden without CAP_NET_ADMIN.
+  // Assigns the addresses and binds the ports. With nftables, it binds kRedirectedPort and
+  // redirects queries there; otherwise it binds Options::port. Fails with forbidden without
+  // CAP_NET_ADMIN.
   Result<void> listen();
   // Spawns the serving tasks, which end when the group is cancelled. *this must outlive the group.
   void start(TaskGroup& group);

@@ -33,10 +33,10 @@ TEST_CASE("DNS name encoding") {
   CHECK_FALSE(name_from_text(std::string(64, 'a')).has_value());
   CHECK_FALSE(name_from_text(std::string(250, 'a').replace(63, 1, ".")).has_value());
   CHECK(same_name(name("Web.Example"), name("wEB.eXAMPLE")));
-  CHECK(is_below(name("a.b.c"), name("b.c")));
-  CHECK(is_below(name("b.c"), name("b.c")));
-  CHECK_FALSE(is_below(name("xb.c"), name("b.c")));
-  CHECK_FALSE(is_below(name("c"), name("b.c")));
+  CHECK(is_subdomain(name("a.b.c"), name("b.c")));
+  CHECK(is_subdomain(name("b.c"), name("b.c")));
+  CHECK_FALSE(is_subdomain(name("xb.c"), name("b.c")));
+  CHECK_FALSE(is_subdomain(name("c"), name("b.c")));
 }
 
 TEST_CASE("a message reads back as it was written") {
@@ -83,7 +83,7 @@ TEST_CASE("oversized responses are truncated and flagged") {
   Message extra = with_addresses(1);
   extra.additional = with_addresses(100).answer;
   const Message trimmed = parse_message(encode(extra, 512)).value();
-  CHECK_FALSE(trimmed.truncated);  // additional records are a courtesy
+  CHECK_FALSE(trimmed.truncated);  // additional records are optional
   CHECK(trimmed.answer.size() == 1);
 }
 
@@ -96,11 +96,11 @@ TEST_CASE("hostile packets") {
   const std::string header("\0\1\1\0\0\1\0\0\0\0\0\0", 12);
   const std::string tail("\0\1\0\1", 4);
   CHECK(parse_message(header + std::string("\1a\0", 3) + tail).has_value());
-  // A name that leads to itself, to what follows it, into the header.
+  // Compression pointers to themselves, forward, and into the header.
   CHECK_FALSE(parse_message(header + "\xc0\x0c" + tail).has_value());
   CHECK_FALSE(parse_message(header + "\xc0\x0e" + tail).has_value());
   CHECK_FALSE(parse_message(header + std::string("\xc0\0", 2) + tail).has_value());
-  // Label types that were never used.
+  // Reserved label types.
   CHECK_FALSE(parse_message(header + "\x41" + "a" + std::string(1, '\0') + tail).has_value());
   // Two questions.
   std::string two = header + std::string("\1a\0", 3) + tail + std::string("\1a\0", 3) + tail;

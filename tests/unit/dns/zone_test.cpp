@@ -36,9 +36,9 @@ constexpr std::string_view kSlices = R"(
   - {addresses: [10.42.1.9], hostname: db-2, conditions: {ready: false}}
 )";
 
-class Shop {
+class ZoneFixture {
  public:
-  Shop() : client_(loop_.env), informers_(loop_.env, client_), tasks_(loop_) {
+  ZoneFixture() : client_(loop_.env), informers_(loop_.env, client_), tasks_(loop_) {
     put(client::resources::kServices, kServices);
     put(client::resources::kEndpointSlices, kSlices);
     Options o;
@@ -110,7 +110,7 @@ std::string answers(const Message& reply) {
 }  // namespace
 
 TEST_CASE("cluster DNS names") {
-  const Shop shop;
+  const ZoneFixture shop;
   struct Row {
     const char* name;
     std::uint16_t type;
@@ -160,21 +160,21 @@ TEST_CASE("cluster DNS names") {
     const Message reply = shop.exchange(row.name, row.type);
     CHECK(answers(reply) == row.expected);
     CHECK(reply.authoritative);
-    // RFC 2308: a "no" comes with the SOA record that says how long it holds.
+    // RFC 2308: a negative response has the SOA record, which gives its TTL.
     const bool soa = !reply.authority.empty() && reply.authority[0].type == type::soa;
     CHECK(soa == reply.answer.empty());
   }
 }
 
 TEST_CASE("SRV responses include additional address records") {
-  const Shop shop;
+  const ZoneFixture shop;
   const Message reply = shop.exchange("_sql._tcp.db.shop.svc.cluster.local", type::srv);
   REQUIRE(reply.additional.size() == 2);
   CHECK(reply.additional[0].type == type::a);
 }
 
 TEST_CASE("names for which the cluster is authoritative") {
-  const Shop shop;
+  const ZoneFixture shop;
   const auto owns = [&](std::string_view name) {
     return shop.zone().owns(name_from_text(name).value());
   };
