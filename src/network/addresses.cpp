@@ -44,7 +44,7 @@ bool AddressPool::reserve(const IpAddress& address) { return taken_.insert(addre
 void AddressPool::deallocate(const IpAddress& address) { taken_.erase(address); }
 
 std::string host_interface(std::string_view pod_id) {
-  return fmt::format("{}{:012x}", kHostPrefix, fnv1a_64(pod_id) >> 16U);
+  return fmt::format("{}{:012x}", kHostInterfacePrefix, fnv1a_64(pod_id) >> 16U);
 }
 
 netlink::MacAddress mac_of(const IpAddress& address) {

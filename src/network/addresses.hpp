@@ -29,7 +29,6 @@ class AddressPool {
 
   netlink::IpAddress gateway() const { return netlink::nth_address(range_, 1); }
   bool v6() const noexcept { return range_.address.v6; }
-  std::size_t taken() const noexcept { return taken_.size(); }
 
  private:
   AddressPool(const netlink::Prefix& range, std::uint64_t last) : range_(range), last_(last) {}
@@ -38,8 +37,8 @@ class AddressPool {
   std::set<netlink::IpAddress> taken_;
 };
 
-inline constexpr std::string_view kHostPrefix = "skf";
-// The host's end of a pod's veth pair: that prefix and twelve hex digits made from the pod's id.
+inline constexpr std::string_view kHostInterfacePrefix = "skf";
+// The name of a pod's host-side veth: kHostInterfacePrefix and twelve hex digits of a hash of the pod's id.
 std::string host_interface(std::string_view pod_id);
 // Derives a locally administered MAC from the address, so that neighbor caches stay valid when the
 // address is reused.

@@ -35,7 +35,7 @@ constexpr Field kIpv4Source{Base::network, 12, 4}, kIpv6Source{Base::network, 8,
 Rule from_pod(Compare op) {
   return Rule()
       .meta(Meta::iifname, Reg{0})
-      .compare(op, Reg{0}, Bytes(kHostPrefix.begin(), kHostPrefix.end()));
+      .compare(op, Reg{0}, Bytes(kHostInterfacePrefix.begin(), kHostInterfacePrefix.end()));
 }
 
 // Reads the Ethernet header, because `meta protocol` skips a VLAN tag.
@@ -148,7 +148,7 @@ nft::Batch anti_spoofing_table(const std::vector<Port>& ports) {
   batch.add_rule("output",
                  icmpv6(kRedirect, kRedirect)
                      .meta(Meta::oifname, Reg{0})
-                     .compare(Compare::eq, Reg{0}, Bytes(kHostPrefix.begin(), kHostPrefix.end()))
+                     .compare(Compare::eq, Reg{0}, Bytes(kHostInterfacePrefix.begin(), kHostInterfacePrefix.end()))
                      .verdict(kDrop)
                      .comment("pods must not be redirected to a direct path"));
   for (const Port& port : ports) write_port(batch, port, true);

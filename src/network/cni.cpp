@@ -38,7 +38,7 @@ Result<Value> load_config(const CniOptions& options) {
     const std::string path = directory + "/" + name;
     const auto text = files::read(path);
     Result<Value> config = text ? cni::parse_config(*text) : text.error();
-    if (config && options.extends_builtin && !cni::leads_to_builtin(*config)) {
+    if (config && options.extends_builtin && !cni::uses_builtin_plugin(*config)) {
       log::warn(
           "network",
           "ignoring the CNI configuration of another pod network; to use it, set --pod-network cni",

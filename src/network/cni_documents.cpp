@@ -70,7 +70,7 @@ Result<Value> parse_config(std::string_view text) {
       {{"cniVersion", version}, {"name", file["name"]}, {"plugins", std::move(plugins)}});
 }
 
-bool leads_to_builtin(const Value& config) {
+bool uses_builtin_plugin(const Value& config) {
   return std::ranges::any_of(config["plugins"].items(), [](const Value& plugin) {
     const std::string& type = plugin["type"].as_string();
     return type == kBuiltinType || type == "multus" || type == "multus-shim";

@@ -17,7 +17,7 @@ Result<Value> parse_config(std::string_view text);
 // The type of the plugin that provides the built-in network, and the name of its program.
 inline constexpr const char* kBuiltinType = "skiff";
 // Whether a parsed configuration has that plugin, or Multus, which delegates to the next one.
-bool leads_to_builtin(const Value& config);
+bool uses_builtin_plugin(const Value& config);
 
 // CNI_ARGS.
 std::string arguments(const Sandbox& sandbox);

@@ -18,7 +18,7 @@ std::string cni_variable(const char* name) {
   return value != nullptr ? value : "";
 }
 
-Result<api::Value> ask_node(const std::string& path, const api::Value& request) {
+Result<api::Value> send_to_node(const std::string& path, const api::Value& request) {
   if (path.empty() || path.size() >= sizeof(sockaddr_un::sun_path)) {
     return Error{Code::invalid, "the configuration needs the path of skiff's socket"};
   }
@@ -28,7 +28,7 @@ Result<api::Value> ask_node(const std::string& path, const api::Value& request) 
   const std::string text = api::to_json(request);
   std::string reply;
   socket.connect(asio::local::stream_protocol::endpoint(path), ec);
-  // While skiff is stopped, the interface ends with its namespace, and the address with it.
+  // While skiff is stopped, deleting the namespace removes the interface and frees the address.
   const bool stopped = ec == asio::error::connection_refused || ec.value() == ENOENT;
   if (stopped && request["command"].as_string() == "DEL") return api::Value();
   if (!ec) asio::write(socket, asio::buffer(text), ec);
@@ -55,7 +55,7 @@ api::Value run_plugin(const api::Value& config) {
                                        {"ifname", cni_variable("CNI_IFNAME")},
                                        {"cniVersion", config["cniVersion"]},
                                        {"bandwidth", config["runtimeConfig"]["bandwidth"]}});
-  Result<Value> reply = ask_node(config["socket"].as_string(), request);
+  Result<Value> reply = send_to_node(config["socket"].as_string(), request);
   if (reply) return std::move(*reply);
   const bool invalid = reply.error().code == Code::invalid;
   return cni::error_reply(invalid ? cni::ErrorCode::invalid_config : cni::ErrorCode::try_again,

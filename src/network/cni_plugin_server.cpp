@@ -68,7 +68,7 @@ struct ExtensibleNetwork::State {
         builtin(network),
         options(std::move(o)),
         needed(options.install_at_start),
-        need_arose(e.executor),
+        needed_changed(e.executor),
         installing(e.executor),
         acceptor(e.executor) {
     options.cni.extends_builtin = true;
@@ -86,11 +86,11 @@ struct ExtensibleNetwork::State {
   Network& builtin;
   PluginOptions options;
   bool needed;
-  Signal need_arose;
+  Signal needed_changed;
   Mutex installing;
   LocalProtocol::acceptor acceptor;
   std::unique_ptr<CniNetwork> plugins;         // null until the plugin is needed
-  std::map<std::string, Bandwidth> attaching;  // by sandbox; a plugin in front may not pass it on
+  std::map<std::string, Bandwidth> attaching;  // by sandbox; Multus may not pass it on
   std::string failure;
 };
 
@@ -132,7 +132,7 @@ Task<void> ExtensibleNetwork::State::activate(std::set<std::string> live) {
 
 Task<void> ExtensibleNetwork::State::run(TaskGroup* group) {
   constexpr Duration kInstallRetry = 5s, kAcceptRetry = 100ms;
-  while (!needed) co_await need_arose.wait();
+  while (!needed) co_await needed_changed.wait();
   if (!plugins) {
     std::set<std::string> live;
     for (const Attachment& attachment : builtin.attachments()) live.insert(attachment.pod_id);
@@ -201,15 +201,15 @@ Task<api::Value> ExtensibleNetwork::State::answer(api::Value request) {
 
 Task<Result<void>> ExtensibleNetwork::State::run_plugins(Sandbox sandbox) {
   const std::string id = sandbox.id;
-  const bool began = co_await plugins->has_record(id);
+  const bool has_record = co_await plugins->has_record(id);
   // It was attached before the plugin was installed.
-  if (!began && builtin.is_attached(id)) co_return Result<void>();
+  if (!has_record && builtin.is_attached(id)) co_return Result<void>();
   SKIFF_CO_CHECK(co_await install());
   attaching[id] = sandbox.bandwidth;
   const ScopeExit forget([this, id] { attaching.erase(id); });
   SKIFF_CO_CHECK(co_await plugins->attach(std::move(sandbox)));
   // After a restart, the built-in network restores an interface that was deleted meanwhile.
-  if (began || builtin.is_attached(id)) co_return Result<void>();
+  if (has_record || builtin.is_attached(id)) co_return Result<void>();
   co_return Error{
       Code::unavailable,
       "the CNI configuration in " + options.cni.config_dir +
@@ -227,7 +227,7 @@ ExtensibleNetwork::ExtensibleNetwork(Env env, client::InformerFactory& informers
         if (before || state->needed || !mounts_directory(*now, state->options.cni.config_dir))
           return;
         state->needed = true;
-        state->need_arose.notify_all();
+        state->needed_changed.notify_all();
       });
 }
 

@@ -24,7 +24,7 @@ struct HostFirewall::State {
   std::optional<firewall::Report> report;
   nft::RulesetWatcher watcher{env};
 
-  // Only nodes that have a machine send packets.
+  // Adds the other nodes' internal IPs. Simulated nodes send no packets.
   firewall::PodTraffic current_traffic() const {
     std::set<netlink::IpAddress> addresses;
     for (const api::Ptr<Node>& node : nodes.all()) {

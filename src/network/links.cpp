@@ -127,8 +127,8 @@ Result<void> route_to_bridge(netlink::Route& route, int bridge, const Prefix& ra
 }
 
 bool is_host_interface_name(const std::string& name) {
-  return name.starts_with(kHostPrefix) && name.size() == host_interface("").size() &&
-         name.find_first_not_of("0123456789abcdef", kHostPrefix.size()) == std::string::npos;
+  return name.starts_with(kHostInterfacePrefix) && name.size() == host_interface("").size() &&
+         name.find_first_not_of("0123456789abcdef", kHostInterfacePrefix.size()) == std::string::npos;
 }
 
 Result<std::vector<VethOwner>> list_attachments(netlink::Route& route) {
@@ -188,7 +188,7 @@ Result<void> connect_port(netlink::Route& route, int link, int bridge, const Vet
 std::vector<sys::Sysctl> forwarding_sysctls(const std::string& bridge, bool v6) {
   if (v6) return {{"net/ipv6/conf/all/forwarding", "1"}};
   // Traffic between pods of one node is routed by design. Redirects to a direct path would break
-  // services, and even unsent ones use up the allowance of ICMP errors. A link redirects unless
+  // services, and even unsent ones count against the ICMP rate limit. A link redirects unless
   // "all" and its own setting are off, so no other link is touched.
   return {{"net/ipv4/ip_forward", "1"},
           {"net/ipv4/conf/" + bridge + "/forwarding", "1"},

@@ -134,7 +134,7 @@ struct PolicyController::State {
     mark_dirty();
   }
 
-  void set_address(const NamespacedName& key, const IpAddress& address, PolicyPod pod) {
+  void set_virtual_pod(const NamespacedName& key, const IpAddress& address, PolicyPod pod) {
     for (PolicyTable& table : tables) {
       if (table.ip().v6 == address.v6) return table.set_pod(key, std::move(pod), false);
     }
@@ -157,12 +157,12 @@ struct PolicyController::State {
       update_local(key, now);
     });
     for (const IpAddress& address : options.cluster_dns) {
-      set_address({"kube-system", "the node's DNS server"}, address, dns_server(address));
+      set_virtual_pod({"kube-system", "the node's DNS server"}, address, dns_server(address));
     }
   }
 
-  // Requests of Ingresses come from the nodes' proxies.
-  void update_proxy(const Ptr<Node>& before, const Ptr<Node>& now) {
+  // Treats a node's addresses as pods with the Ingress proxy's labels, so policies can select it.
+  void update_ingress_proxy_peers(const Ptr<Node>& before, const Ptr<Node>& now) {
     const auto previous = node_source_addresses(*before);
     const auto current = node_source_addresses(*now);
     if (previous == current) return;
@@ -171,7 +171,7 @@ struct PolicyController::State {
       const NamespacedName key{"kube-system", "the proxy of " + name + " " + std::to_string(i)};
       for (PolicyTable& table : tables) table.set_pod(key, std::nullopt, false);
       if (i < current.size())
-        set_address(key, current[i], PolicyPod{current[i], wellknown::ingress_labels(), {}});
+        set_virtual_pod(key, current[i], PolicyPod{current[i], wellknown::ingress_labels(), {}});
     }
     mark_dirty();
   }
@@ -196,7 +196,7 @@ struct PolicyController::State {
     });
     const TypedInformer<Node> nodes(factory);
     nodes.add_handler(
-        [this](const Ptr<Node>& before, const Ptr<Node>& now) { update_proxy(before, now); });
+        [this](const Ptr<Node>& before, const Ptr<Node>& now) { update_ingress_proxy_peers(before, now); });
     factory.start(*group);
     co_await nodes.wait_synced();
     co_await namespaces.wait_synced();
@@ -334,7 +334,7 @@ Task<void> PolicyController::State::run() {
       first_failure = true;
       continue;
     }
-    // Rebuild a table that differs from the expected state.
+    // Rebuild at once, and back off only if that fails too.
     if (std::exchange(first_failure, false)) continue;
     co_await env.clock->sleep_for(backoff.next());
   }

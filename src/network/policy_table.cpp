@@ -45,7 +45,7 @@ const nft::Verdict kAccept{nft::Verdict::Type::accept, ""};
 // for each pod of the cluster.
 constexpr std::size_t kMaxNftRules = 30'000, kMaxIntervalSets = 2'000, kMaxGroups = 5'000;
 // Elements for one pod in the groups and named ports of one namespace's policies.
-constexpr std::size_t kMaxGroupsOfPod = 500;
+constexpr std::size_t kMaxElementsPerPod = 500;
 constexpr std::size_t kMaxInlineIntervals = 2;
 constexpr std::size_t kLargePolicyBytes = 8 * 1024;
 
@@ -270,7 +270,7 @@ bool PolicyTable::disable_largest() {
     enable_all();
     return false;
   }
-  // Policies of similar size go together, which bounds the number of attempts.
+  // Policies of similar size are disabled together, which bounds the number of attempts.
   for (auto& [key, compiled] : policies_) {
     if (compiled.disabled || compiled.bytes < largest / 4 * 3) continue;
     compiled.disabled = true;
@@ -441,12 +441,12 @@ void PolicyTable::add_memberships(const NamespacedName& key, const PolicyPod& po
   const auto fits = [&](const std::map<std::string, std::size_t>& references) {
     if (references.size() > 1) return true;
     const std::size_t count = ++counts[references.begin()->first];
-    if (count == kMaxGroupsOfPod + 1 && overflowing_.insert(references.begin()->first).second) {
+    if (count == kMaxElementsPerPod + 1 && overflowing_.insert(references.begin()->first).second) {
       log::error("network",
                  "failed to apply some NetworkPolicy rules: too many match one pod; merge them",
                  {{"namespace", references.begin()->first}, {"pod", key.to_string()}});
     }
-    return count <= kMaxGroupsOfPod;
+    return count <= kMaxElementsPerPod;
   };
   for (const auto& [text, group] : groups_) {
     const auto matches = [&](const PolicyPods& pods) { return in_group(pods, key.ns, pod); };

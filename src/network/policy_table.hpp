@@ -11,7 +11,7 @@
 // are interval sets. A rule therefore needs a bounded number of nftables rules of bounded size.
 //
 // A policy that is too large, fails to compile or is quarantined fails closed: it isolates its pods
-// and allows nothing. Likewise, a pod whose rules cannot be computed is cut off.
+// and allows nothing. Likewise, all traffic of a pod whose rules cannot be computed is dropped.
 #pragma once
 
 #include <map>

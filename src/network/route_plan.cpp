@@ -306,7 +306,7 @@ RouteChanges plan_wireguard_routes(const netlink::Ranges& cluster, int link,
   std::vector<RouteEntry> wanted;
   for (const Prefix& range : cluster.list) {
     const Prefix* local_cidr = local.ranges.of(range.address.v6);
-    // Leaves no addresses for other nodes.
+    // This node's pod CIDR covers the whole cluster CIDR, so nothing needs a route.
     if (local_cidr != nullptr && local_cidr->length <= range.length) continue;
     RouteEntry route;
     route.destination = netlink::network_of(range);

@@ -22,8 +22,8 @@ struct Peer {
   std::optional<netlink::WireGuard::Key> key;  // public
 };
 
-// Returns the other nodes' routable pod CIDRs, by name. Omits CIDRs that overlap this node's or an
-// earlier node's, or that exceed the cluster CIDR.
+// Returns the other nodes' routable pod CIDRs, sorted by node name. Omits CIDRs that overlap this
+// node's or an earlier node's, or that exceed the cluster CIDR.
 std::vector<Peer> peers_of(std::span<const api::Ptr<api::corev1::Node>> nodes,
                            const RouteOptions& options);
 

@@ -79,7 +79,7 @@ class Network final : public PodNetwork {
   Task<Result<PodAddress>> attach(Sandbox sandbox) override;
   Task<Result<void>> detach(std::string pod_id) override;
 
-  IpAddress gateway() const;  // the bridge's address: the first of the first pod CIDR
+  IpAddress gateway() const;  // the bridge's address: the first host of the first pod CIDR
   IpAddress gateway_of(const IpAddress& pod) const;  // that of the pod address's family
 
  private:

@@ -6,8 +6,9 @@
 // rejects the rules, pods do not start. Established connections survive policy changes. Without
 // nftables, only pods that no policy selects can start.
 //
-// Traffic from the node to its pods is always allowed, as probes require. The node's DNS server is
-// treated as a kube-system pod labeled k8s-app=kube-dns, so the usual policies that allow DNS work.
+// Traffic from the node to its pods is allowed, as probes require, except that of the Ingress
+// proxy, to which policies apply. The node's DNS server is treated as a kube-system pod labeled
+// k8s-app=kube-dns, so the usual policies that allow DNS work.
 //
 // Pods of other nodes are watched only once a policy exists, so clusters without policies pay
 // nothing. Use only on the event loop; netlink runs in env.blocking.

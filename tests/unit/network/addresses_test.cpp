@@ -55,7 +55,7 @@ TEST_CASE("an address in use is not allocated") {
   CHECK(next(pool) == "10.42.0.3");
 }
 
-TEST_CASE("pod CIDRs that can not work are refused") {
+TEST_CASE("unusable pod CIDRs are refused") {
   for (const char* bad : {"10.42.0.0/31", "10.42.0.0/32", "10.0.0.0/7", "fd00::/127"}) {
     CAPTURE(bad);
     CHECK(AddressPool::create(*Prefix::parse(bad)).error().code == Code::invalid);

@@ -21,7 +21,7 @@ std::vector<std::string> parts_of(const std::string& text) {
   return out;
 }
 
-// "name=range,range@address,address ...": "-" for what a Node does not say.
+// "name=range,range@address,address ...": "-" for an absent field.
 std::vector<api::Ptr<api::corev1::Node>> nodes_of(const std::string& text) {
   std::vector<api::Ptr<api::corev1::Node>> out;
   std::istringstream words(text);
@@ -119,14 +119,14 @@ TEST_CASE("which nodes need routes") {
        "a=10.42.1.0/24@192.0.2.2 b=10.42.2.0/24@192.0.2.3 "},
       // Not known yet.
       {"a=-@192.0.2.2 b=10.42.1.0/24@- c=fd00::/64@192.0.2.4", ""},
-      // Both families: a range has the addresses of its own first.
+      // Both families: the addresses of the range's family come first.
       {"a=10.42.1.0/24,fd00:42:0:1::/64@192.0.2.2,fd00::2",
        "a=10.42.1.0/24@192.0.2.2,fd00::2 a=fd00:42:0:1::/64@fd00::2,192.0.2.2 "},
       {"d=10.42.3.0/24@fd00::2", "d=10.42.3.0/24@fd00::2 "},
       {"a=ten@192.0.2.2 b=10.42.1.0/24@here", ""},
-      // A range that need not be written as its network.
+      // Host bits in a range are cleared.
       {"a=10.42.1.7/24@192.0.2.2", "a=10.42.1.0/24@192.0.2.2 "},
-      // Ours, and those of others, are not given away.
+      // Ranges that overlap this node's or an earlier node's are ignored.
       {"a=10.42.0.0/24@192.0.2.2 me=10.42.0.0/24@192.0.2.1", ""},
       {"a=10.42.0.128/25@192.0.2.2 me=10.42.0.0/24@192.0.2.1", ""},
       {"a=10.42.1.0/24@192.0.2.2 b=10.42.1.0/24@192.0.2.3", "a=10.42.1.0/24@192.0.2.2 "},
@@ -165,13 +165,13 @@ TEST_CASE("routes follow the nodes") {
       {"a=10.42.1.0/24@192.0.2.2",
        {route(to, "192.0.2.9", 2, 0), route(to, "192.0.2.2", 2, kRouteProtocol)},
        "-10.42.1.0/24>192.0.2.2%2 "},
-      // On no link, on one that is down, behind the bridge, on this very machine.
+      // On no link, on one that is down, behind the bridge, on this machine.
       {"a=10.42.1.0/24@203.0.113.2", {}, "far:a "},
       {"a=10.42.1.0/24@198.51.100.2", {}, "far:a "},
       {"a=10.42.1.0/24@10.42.0.7", {}, "far:a "},
       {"a=10.42.1.0/24@127.0.0.2", {}, "far:a "},
       {"a=10.42.1.0/24@192.0.2.1", {}, "far:a "},
-      // Each family by its own way; where there is none, only the tunnel is left.
+      // Each family needs its own gateway, or else the tunnel.
       {"a=10.42.1.0/24,fd00:42:0:1::/64@192.0.2.2,fd00::2",
        {},
        "+10.42.1.0/24>192.0.2.2%2 +fd00:42:0:1::/64>fd00::2%2 "},
@@ -203,7 +203,7 @@ TEST_CASE("nodes behind a router are reached by the tunnel") {
   CHECK(work.add[0].tunnel->to_string() == "203.0.113.2");
   CHECK(work.add[0].source->to_string() == "10.42.0.1");
   CHECK(work.tunnelled == std::vector<Prefix>{*Prefix::parse("10.42.1.0/24")});
-  // IPv6 travels in IPv4 when the nodes know no other address of each other.
+  // IPv6 is encapsulated in IPv4 if the nodes have only IPv4 addresses.
   kernel.addresses.push_back({4, *Prefix::parse("fd00:42::1/64")});
   const LocalNode both{"skiff0", "skiff-vxlan",
                        *netlink::Ranges::parse("10.42.0.0/24,fd00:42::/64")};
@@ -214,7 +214,7 @@ TEST_CASE("nodes behind a router are reached by the tunnel") {
   // Never to this machine itself.
   CHECK(text_of(plan("a=10.42.1.0/24@192.0.2.1")) == "far:a ");
   CHECK(text_of(plan("a=10.42.1.0/24@10.42.0.7")) == "far:a ");
-  // The node came to a link of ours.
+  // The node has become on-link.
   kernel.routes = work.add;
   CHECK(text_of(plan("a=10.42.1.0/24@192.0.2.3")) ==
         "-10.42.1.0/24>10.42.1.0%9 -10.42.2.0/24>192.0.2.2%2 +10.42.1.0/24>192.0.2.3%2 ");
