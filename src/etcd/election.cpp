@@ -2,6 +2,7 @@
 // leader. etcd deletes the key when the lease expires, and a leader that cannot renew steps down
 // before then. Each candidate also announces itself with a leased key.
 #include <algorithm>
+#include <array>
 
 #include "codec.hpp"
 #include "gateway.hpp"
@@ -45,7 +46,7 @@ class EtcdElection final : public Election {
   Task<Result<Duration>> renew(std::int64_t lease);
   Task<void> renew_while_leader();
   Task<void> hold_leadership();
-  Task<void> revoke(std::int64_t lease);
+  Task<Result<void>> revoke(std::int64_t lease);
 
   Env env_;
   const EtcdOptions options_;
@@ -58,6 +59,7 @@ class EtcdElection final : public Election {
   Revision term_ = 0;
   std::int64_t lease_ = 0;            // while it holds the key
   std::int64_t candidate_lease_ = 0;  // granted, but the key was taken
+  std::int64_t abandoned_lease_ = 0;  // may hold the key, although this server does not lead
   TimePoint lease_expiry_{};          // when the lease may have run out
   Signal changed_;
   TaskGroup tasks_;
@@ -116,6 +118,11 @@ Task<Result<Duration>> EtcdElection::grant_lease() {
 
 // One attempt: a lease, and the key with it if it is free.
 Task<Result<bool>> EtcdElection::run_campaign() {
+  // Nobody can lead until that lease ends, and etcd extends all leases when it restarts.
+  if (abandoned_lease_ != 0) {
+    SKIFF_CO_CHECK(co_await revoke(abandoned_lease_));
+    abandoned_lease_ = 0;
+  }
   const TimePoint begun = env_.clock->now();
   Duration ttl{};
   if (candidate_lease_ != 0) {
@@ -136,8 +143,7 @@ Task<Result<bool>> EtcdElection::run_campaign() {
   if (!read || (repeated && !read->succeeded)) {
     // An attempt without a response may have created the key. Renewing its lease would leave the
     // cluster without a leader.
-    const std::int64_t lease = std::exchange(candidate_lease_, 0);
-    co_await revoke(lease);
+    abandoned_lease_ = std::exchange(candidate_lease_, 0);
     co_return read ? Error{Code::unavailable, "the outcome of the election is not known"}
                    : read.error();
   }
@@ -152,6 +158,7 @@ Task<Result<bool>> EtcdElection::run_campaign() {
     lease_ = std::exchange(candidate_lease_, 0);
     lease_expiry_ = begun + ttl;
     won = is_leader();
+    if (!won) abandoned_lease_ = std::exchange(lease_, 0);
   }
   co_return won;
 }
@@ -206,7 +213,7 @@ Task<void> EtcdElection::renew_while_leader() {
 Task<void> EtcdElection::hold_leadership() {
   Task<void> renewing = contain(env_, "leader-election", "lease", renew_while_leader());
   co_await std::move(renewing);
-  lease_ = 0;
+  abandoned_lease_ = std::exchange(lease_, 0);
   log::warn("etcd", "leadership lost", {{"name", candidate_}});
   changed_.notify_all();
 }
@@ -234,23 +241,26 @@ Task<void> EtcdElection::lost() {
   while (lease_ != 0) co_await changed_.wait();
 }
 
-Task<void> EtcdElection::revoke(std::int64_t lease) {
+Task<Result<void>> EtcdElection::revoke(std::int64_t lease) {
   const std::string body = "{\"ID\":\"" + std::to_string(lease) + "\"}";
   const auto response = co_await gateway_.call("/v3/lease/revoke", body);
-  if (!response && response.error().code != Code::not_found) {
-    log::info("etcd", "failed to revoke the leader lease; it will expire",
-              {{"error", response.error()}});
-  }
+  if (!response && response.error().code != Code::not_found) co_return response.error();
+  co_return Result<void>();
 }
 
 Task<void> EtcdElection::close() {
   tasks_.cancel();
   co_await tasks_.join();
-  const std::int64_t leader_lease = std::exchange(lease_, 0);
-  const std::int64_t candidate_lease = std::exchange(candidate_lease_, 0);
+  const std::array leases = {std::exchange(lease_, 0), std::exchange(candidate_lease_, 0),
+                             std::exchange(abandoned_lease_, 0)};
   changed_.notify_all();
-  if (leader_lease != 0) co_await revoke(leader_lease);
-  if (candidate_lease != 0) co_await revoke(candidate_lease);
+  for (const std::int64_t lease : leases) {
+    if (lease == 0) continue;
+    const auto revoked = co_await revoke(lease);
+    if (revoked) continue;
+    log::info("etcd", "failed to revoke the election's lease; it will expire",
+              {{"error", revoked.error()}});
+  }
 }
 
 }  // namespace

@@ -338,6 +338,32 @@ TEST_CASE("leader election fails over to another server") {
   lab.run(body);
 }
 
+TEST_CASE("after an outage of etcd, the former leader does not wait for its old lease") {
+  TestNetwork lab;
+  Server& ready = lab.add();
+  metrics::Registry registry;
+  Env env = lab.loop.env;
+  env.metrics = &registry;
+  auto election = open_election(env, lab.options(), "one");
+  REQUIRE(election.has_value());
+  auto body = [&]() -> Task<void> {
+    co_await lab.begin(ready);
+    const auto first = co_await (*election)->campaign();
+    REQUIRE(first.has_value());
+    const store::Revision first_term = (*election)->term();
+    lab.etcd.kill();
+    co_await (*election)->lost();
+    lab.etcd.start();
+    const auto second = co_await (*election)->campaign();
+    CHECK(second.has_value());
+    CHECK((*election)->term() > first_term);
+    co_await (*election)->close();
+  };
+  lab.run(body);
+  // A candidate waits by watching the leader's key.
+  CHECK(registry.counter("skiff_etcd_requests_total", "", {"request"}, {"watch"}).value() == 0);
+}
+
 TEST_CASE("guards and the election term are checked with the write") {
   TestNetwork lab;
   Server& a = lab.add();
