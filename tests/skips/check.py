@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""check.py RESULTS.xml: lists the skips in ctest's JUnit report and fails if allowed.txt does not cover one of them."""
+"""check.py RESULTS.xml: lists the skips in ctest's JUnit report and fails if allowed.txt does not cover one of them.
+
+It also repeats the failures, which would otherwise be in the middle of a long log."""
 import pathlib
 import re
 import sys
@@ -21,10 +23,19 @@ def skip_reasons(test):
     return reasons or ([] if test.get("status") in ("run", "fail") else [""])
 
 
+def failure_excerpt(test):
+    """Returns the output from the first failed check on, or its end."""
+    lines = test.findtext("system-out", "").splitlines()
+    first = next((i for i, line in enumerate(lines) if re.search(r"\bFAIL(ED)?\b", line)), -20)
+    return "\n".join(line[:400] for line in lines[first:][:20])
+
+
 def main(report):
     unexpected = 0
     for test in ElementTree.parse(report).iter("testcase"):
         name = test.get("name")
+        if test.get("status") == "fail":
+            print(f"failure in {name}:\n{failure_excerpt(test)}")
         for reason in sorted(set(skip_reasons(test))):
             allowed = any(re.fullmatch(names, name) and reason.startswith(start) for names, start in ALLOWED)
             unexpected += not allowed

@@ -126,9 +126,20 @@ class Failure(Exception):
     pass
 
 
+class NotFound(Failure):
+    """kubectl did not find an object. wait_for() waits for it to be created."""
+
+
 def check(condition, what):
     if not condition:
         raise Failure(what)
+
+
+def check_exit(done, command):
+    """Fails with the output of a completed process, unless it succeeded."""
+    if done.returncode != 0:
+        failure = NotFound if "(NotFound)" in done.stderr else Failure
+        raise failure(f"{command}: {done.stderr.strip()}\n{done.stdout.strip()}")
 
 
 def check_memory(condition, what):
@@ -160,7 +171,7 @@ def wait_for(what, probe, seconds=30.0, pause=None):
         probed = time.monotonic()
         try:
             last = probe()
-        except (KeyError, IndexError) as missing:  # a status field that has not been written yet
+        except (NotFound, KeyError, IndexError) as missing:  # an object or field that has not been written yet
             last = None
             absent = f"; missing: {missing!r}"
         if last:
@@ -335,8 +346,8 @@ class Cluster:
             input=stdin,
             timeout=seconds,
         )
-        if ok and done.returncode != 0:
-            raise Failure(f"kubectl {' '.join(args)}: {done.stderr.strip()}\n{done.stdout.strip()}")
+        if ok:
+            check_exit(done, f"kubectl {' '.join(args)}")
         return done
 
     def json(self, *args):

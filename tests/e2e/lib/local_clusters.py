@@ -52,7 +52,8 @@ class LocalCluster:
             group=self.uid,
             extra_groups=[],
         )
-        check(not ok or done.returncode == 0, f"{' '.join(map(str, words))}: {done.stdout}{done.stderr}")
+        if ok:
+            harness.check_exit(done, " ".join(map(str, words)))
         return done
 
     def up(self, *words, **kwargs):

@@ -141,7 +141,8 @@ class Server:
             input=stdin,
             timeout=60,
         )
-        check(not ok or done.returncode == 0, f"kubectl at {self.name}: {done.stderr}")
+        if ok:
+            harness.check_exit(done, f"kubectl at {self.name}")
         return done
 
     def wipe(self):
