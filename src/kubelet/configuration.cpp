@@ -33,7 +33,7 @@ Result<std::string> thresholds(std::string_view field, const Value& value) {
   return parsed ? Result<std::string>(out) : annotate(parsed.error(), field);
 }
 
-Result<void> reserve(std::string_view field, const Value& value, Options& o) {
+Result<void> add_reserved(std::string_view field, const Value& value, Options& o) {
   for (const auto& [name, amount] : value.members()) {
     const auto added = api::Quantity::parse(amount.as_string());
     if (!added || added->negative())
@@ -147,8 +147,8 @@ constexpr Field kFields[] = {
        }
        return {};
      }},
-    {"kubeReserved", reserve},
-    {"systemReserved", reserve},
+    {"kubeReserved", add_reserved},
+    {"systemReserved", add_reserved},
     {"shutdownGracePeriod",
      [](auto f, const Value& v, Options& o) -> Result<void> {
        SKIFF_TRY(o.shutdown_grace, parse_duration(f, v.as_string()));

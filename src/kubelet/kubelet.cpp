@@ -115,12 +115,12 @@ class Kubelet::Impl {
     volumes_.set_csi(&csi_);
     volumes_.set_security_level(options_.pod_security);
     volumes_.set_storage_dir(options_.storage_dir);
-    csi_.on_use([this] { return node_.report(); });
+    csi_.on_in_use_change([this] { return node_.report(); });
     devices_.on_change([this] {
       worker_tasks_.spawn("node's devices", node_.report());
       for (const auto& [uid, w] : workers_) w->request_sync();
     });
-    dra_.on_health([this](const std::string& uid) {
+    dra_.on_health_change([this](const std::string& uid) {
       const auto it = workers_.find(uid);
       if (it != workers_.end()) it->second->request_sync();
     });
@@ -128,7 +128,7 @@ class Kubelet::Impl {
   }
 
   Task<Result<void>> start(TaskGroup& group) {
-    SKIFF_CO_CHECK(eviction_.prepare());
+    SKIFF_CO_CHECK(eviction_.load_thresholds());
     node_.set_pressures(&pressures_);
     SKIFF_CO_CHECK(server_.listen());
     listening_ = true;
@@ -154,7 +154,7 @@ class Kubelet::Impl {
     });
     // Pods with hostNetwork run even while the pod network is not ready.
     if (network_ != nullptr && !network_->ready()) {
-      node_.set_network_ready(false, network_->not_ready_reason());
+      node_.set_ready(false, network_->not_ready_reason());
       waiting_for_network_ = true;
     }
     events_.start(group);
@@ -192,7 +192,7 @@ class Kubelet::Impl {
     const bool terminate = configured && !options_.autonomous;
     log::info("kubelet", "node is shutting down; stopping pods");
     shutting_down_ = true;
-    node_.set_network_ready(false, "node is shutting down");
+    node_.set_ready(false, "node is shutting down");
     worker_tasks_.spawn("node status", node_.report());
     co_await shut_down_pods(false, others, terminate);
     co_await shut_down_pods(true, critical, terminate);
@@ -280,8 +280,8 @@ class Kubelet::Impl {
     co_return co_await env_.blocking->run(std::move(remove));
   }
 
-  // Retries the release of an orphaned pod's devices.
-  Task<void> release_devices(std::string uid) {
+  // Unprepares the ResourceClaims of an orphaned pod, retrying until that succeeds.
+  Task<void> unprepare_orphan(std::string uid) {
     for (;;) {
       const Result<void> done = co_await dra_.unprepare(uid);
       if (done) co_return;
@@ -381,7 +381,7 @@ class Kubelet::Impl {
       co_await network_->wait_ready();
     }
     if (shutting_down_) co_return;
-    node_.set_network_ready(true, "");
+    node_.set_ready(true, "");
     co_await node_.report();
   }
 
@@ -403,7 +403,7 @@ class Kubelet::Impl {
       for (runtime::ContainerStatus& c : runtime_.list_containers()) {
         if (c.sandbox_id == sandbox.id) containers.push_back(std::move(c));
       }
-      worker(pod->second).adopt(sandbox, containers);
+      ensure_worker(pod->second).adopt(sandbox, containers);
     }
     // Their processes may be blocked on a hung mount. remove_leftovers() takes over what remains.
     Task<void> removing = remove_orphans(std::move(orphans));
@@ -415,7 +415,7 @@ class Kubelet::Impl {
     }
     for (const std::string& uid : dra_.pods()) {
       if (selected(uid) && !known.contains(uid))
-        worker_tasks_.spawn("devices of " + uid, release_devices(uid));
+        worker_tasks_.spawn("devices of " + uid, unprepare_orphan(uid));
     }
     std::set<std::string> uids;
     for (const auto& [uid, pod] : known) uids.insert(uid);
@@ -448,7 +448,7 @@ class Kubelet::Impl {
     co_return uids;
   }
 
-  PodWorker& worker(const PodPtr& pod) {
+  PodWorker& ensure_worker(const PodPtr& pod) {
     auto& slot = workers_[pod->uid()];
     if (!slot) slot = std::make_shared<PodWorker>(context_, pod);
     return *slot;
@@ -462,7 +462,7 @@ class Kubelet::Impl {
     }
     if (now && finished_.contains(now->uid())) return;
     if (!now || stopping_ || (shutting_down_ && !workers_.contains(now->uid()))) return;
-    PodWorker& w = worker(now);
+    PodWorker& w = ensure_worker(now);
     const bool is_new = started_.insert(now->uid()).second;
     w.update(now);
     if (is_new) {
@@ -483,7 +483,7 @@ class Kubelet::Impl {
     static_pods_.finished(uid);
   }
 
-  // activeDeadlineSeconds is a calendar deadline.
+  // activeDeadlineSeconds is measured in wall-clock time.
   Task<void> watch_clock() {
     for (;;) {
       co_await env_.clock->wait_for_wall_step();
@@ -517,7 +517,7 @@ class Kubelet::Impl {
   }
 
   bool has_usable_names(corev1::Pod pod) const {
-    return options_.pod_security == SecurityLevel::privileged || has_file_names(pod);
+    return options_.pod_security == SecurityLevel::privileged || has_safe_file_names(pod);
   }
   // `pod` comes from the API.
   bool gets_worker(corev1::Pod pod) const { return !is_mirror_pod(pod) && has_usable_names(pod); }
@@ -561,7 +561,7 @@ class Kubelet::Impl {
   NodeApi api_;
   http::Server server_;
   bool listening_ = false;
-  bool waiting_for_network_ = false;  // there was none when the kubelet started
+  bool waiting_for_network_ = false;  // it was not ready when the kubelet started
   bool stopping_ = false;
   bool shutting_down_ = false;  // the host; no further pods are started
   std::map<std::string, std::shared_ptr<PodWorker>> workers_;  // by pod uid

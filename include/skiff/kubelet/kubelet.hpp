@@ -1,9 +1,9 @@
 // The kubelet: runs the pods bound to this node and reports pod and node status.
 //
 // Each pod has a worker coroutine with a latest-wins slot for its spec. The worker reads the
-// runtime's state, plans (a pure function), acts, and sleeps until something changes; nothing
-// polls. Status updates from one event loop iteration are sent as one batch. Containers outlive the
-// kubelet, which adopts them after a restart.
+// runtime's state, plans (a pure function), acts, and sleeps until something changes. Status
+// updates from one event loop iteration are sent as one batch. Containers outlive the kubelet,
+// which adopts them after a restart.
 //
 // Semantics follow the pod lifecycle and node documentation of Kubernetes v1.36, KEP-753 (sidecars)
 // and KEP-1205 (bound tokens).
@@ -114,8 +114,9 @@ struct Options {
   // The cluster has no skiff servers, so the node has only the permissions of upstream's kubelet.
   // It then has no local-path volumes, and does not exchange image layers with other nodes.
   bool upstream_cluster = false;
-  // The kubelet's HTTPS API. Clients must present a certificate issued by `tls.client_ca_pem` whose
-  // organization is system:masters or whose name is in `api_clients`.
+  // The kubelet's HTTPS API. A certificate issued by `tls.client_ca_pem` has full access if its
+  // organization is system:masters or its name is in `api_clients`. The API server authorizes all
+  // other clients.
   std::string bind_address = "0.0.0.0";
   std::uint16_t port = 10250;
   http::TlsServerOptions tls;
@@ -145,7 +146,7 @@ class Kubelet {
           Options options);
   ~Kubelet();
 
-  // Opens the port, registers the node, adopts running pods, and spawns everything else in `group`.
+  // Opens the port, and spawns tasks in `group` that register the node and run its pods.
   // Fails with a message for the user (busy port).
   Task<Result<void>> start(TaskGroup& group);
   // Stops all containers for node shutdown; see Options::shutdown_grace. Call before stop().

@@ -33,7 +33,7 @@ bool is_file_name(std::string_view name) {
          name.find_first_of(std::string_view("/\0", 2)) == std::string_view::npos;
 }
 
-bool has_file_names(corev1::Pod pod) {
+bool has_safe_file_names(corev1::Pod pod) {
   bool all = is_file_name(pod.uid()) && is_file_name(pod.ns()) && is_file_name(pod.name());
   for (const auto list : api::container_lists(pod.spec())) {
     for (const auto container : list) all = all && is_file_name(container.name());

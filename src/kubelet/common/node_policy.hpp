@@ -1,6 +1,6 @@
-// What a node refuses whatever the API server says (Options::pod_security). That server may skip
+// The checks that a node enforces itself (Options::pod_security). A compromised API server may skip
 // validation, and may change any field of a pod at any time. So each step that acts on a pod checks
-// the very copy that it uses. The functions are pure.
+// the copy that it uses. The functions are pure.
 #pragma once
 
 #include <string>
@@ -15,9 +15,9 @@ using SecurityLevel = api::pod_security::Level;
 
 // Whether `name` can only mean a visible entry of the directory that it is appended to.
 bool is_file_name(std::string_view name);
-// Whether that holds for all names of the pod that the kubelet makes paths of. It does so even for
-// a pod that it rejects.
-bool has_file_names(corev1::Pod pod);
+// Whether that holds for all names of the pod that the kubelet makes paths of. The kubelet creates
+// such paths even for a pod that it rejects.
+bool has_safe_file_names(corev1::Pod pod);
 
 // Fails with forbidden unless the pod is valid and meets `level`. Of the ephemeral containers, only
 // the one named `container` counts, so that a refused one does not end its pod.

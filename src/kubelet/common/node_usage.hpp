@@ -10,7 +10,7 @@ namespace skiff::kubelet {
 
 struct NodeUsage {
   std::uint64_t cpu_nanoseconds = 0;  // since boot, of all cores, not idle
-  std::uint64_t memory_total = 0;     // bytes, as all that follow
+  std::uint64_t memory_total = 0;     // bytes, like the other memory and swap fields
   std::uint64_t memory_available = 0;
   std::uint64_t memory_used = 0;  // page cache included
   std::uint64_t memory_rss = 0;
@@ -19,7 +19,7 @@ struct NodeUsage {
   std::uint64_t processes = 0;  // threads, as the kernel counts pids
   std::uint64_t max_processes = 0;
 };
-// Blocking, but from memory.
+// Reads /proc. Blocks briefly.
 NodeUsage read_node_usage();
 // From the texts of /proc/stat, /proc/meminfo and /proc/loadavg. `ticks` is /proc/stat's ticks per
 // second.

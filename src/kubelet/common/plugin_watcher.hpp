@@ -13,7 +13,7 @@ namespace skiff::kubelet {
 struct Plugin {
   std::string type;  // "CSIPlugin", "DRAPlugin"
   std::string name;
-  std::string endpoint;  // the socket that it answers on
+  std::string endpoint;  // the socket of its service
   std::vector<std::string> versions;
 };
 
@@ -27,7 +27,7 @@ class PluginWatcher {
   PluginWatcher(Env env, std::string directory, std::map<std::string, Handler> handlers)
       : env_(env), directory_(std::move(directory)), handlers_(std::move(handlers)) {}
 
-  // Follows the directory until cancelled.
+  // Watches the directory until cancelled.
   Task<void> run();
 
  private:
@@ -35,7 +35,7 @@ class PluginWatcher {
     std::string identity;  // identifies the socket, which a restarted plugin recreates
     Plugin plugin;
     bool registered = false;
-    TimePoint retry_at{};  // when to try once more, if it is not registered
+    TimePoint retry_at{};  // when to retry, if it is not registered
   };
   // Returns the earliest PluginEntry::retry_at.
   Task<TimePoint> reconcile();

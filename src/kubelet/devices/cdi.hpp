@@ -24,7 +24,7 @@ struct DeviceEdits {
   void apply(runtime::ContainerConfig& config) const;
 };
 
-// Adds the device's edits from `documents` (CDI specs). Spec-wide edits are added only once. Fails
+// Adds the device's edits from `documents` (CDI specs). Skips duplicate nodes and mounts. Fails
 // with not_found for an unknown device.
 Result<void> add_cdi_device(const std::vector<api::Value>& documents, const std::string& name,
                             DeviceEdits& edits);

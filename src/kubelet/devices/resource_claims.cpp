@@ -93,7 +93,7 @@ Task<Result<void>> DraManager::add(Plugin driver) {
     std::vector<Endpoint>& endpoints = drivers_[driver.name];
     std::erase_if(endpoints, [&](const Endpoint& e) { return e.socket == driver.endpoint; });
     endpoints.push_back({driver.endpoint, std::string(service)});
-    unregistered_since_.erase(driver.name);
+    disconnected_since_.erase(driver.name);
     health_.watch(driver.name, driver.endpoint);
     log::info("kubelet", "DRA driver registered",
               {{"driver", driver.name}, {"socket", driver.endpoint}});
@@ -114,7 +114,7 @@ void DraManager::remove(const Plugin& driver) {
   std::erase_if(known->second, [&](const Endpoint& e) { return e.socket == driver.endpoint; });
   if (!known->second.empty()) return;
   log::info("kubelet", "DRA driver unregistered", {{"driver", driver.name}});
-  unregistered_since_.emplace(driver.name, env_.clock->now());
+  disconnected_since_.emplace(driver.name, env_.clock->now());
 }
 
 Result<DraManager::Endpoint> DraManager::endpoint_of(const std::string& driver) const {
@@ -324,7 +324,7 @@ std::set<std::string> DraManager::pods() const {
   return out;
 }
 
-void DraManager::on_health(std::function<void(const std::string&)> callback) {
+void DraManager::on_health_change(std::function<void(const std::string&)> callback) {
   health_.on_change([this, callback = std::move(callback)](const std::string& driver) {
     std::set<std::string> affected;
     for (const auto& [uid, claim] : claims_) {
@@ -392,15 +392,15 @@ Task<void> DraManager::run() {
       const bool responds = co_await driver_responds(driver);
       const TimePoint now = env_.clock->now();
       if (responds) {
-        unregistered_since_.erase(driver);
+        disconnected_since_.erase(driver);
         continue;
       }
-      const auto since = unregistered_since_.emplace(driver, now).first->second;
+      const auto since = disconnected_since_.emplace(driver, now).first->second;
       if (now - since < kDriverGracePeriod) continue;
       const Result<void> deleted = co_await delete_slices(driver);
       if (deleted && drivers_[driver].empty()) {
         drivers_.erase(driver);
-        unregistered_since_.erase(driver);
+        disconnected_since_.erase(driver);
       }
     }
   }

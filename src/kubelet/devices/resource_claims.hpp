@@ -37,7 +37,7 @@ class DraManager {
   // Deletes stale ResourceSlices before any driver registers, so that no pods are scheduled for
   // them. Drivers recreate them.
   Task<void> start();
-  // Does the same for drivers that stay disconnected. Runs until cancelled.
+  // Deletes the ResourceSlices of drivers that stay disconnected. Runs until cancelled.
   Task<void> run();
   Task<void> stop() { return health_.stop(); }
 
@@ -47,14 +47,14 @@ class DraManager {
   Task<Result<DeviceEdits>> edits(PodPtr pod, std::string container);
   // Call after the pod has terminated. Other pods must not get the devices until this succeeds.
   Task<Result<void>> unprepare(std::string uid);
-  // Whether any claim is prepared for the pod.
+  // Whether the pod has claims to unprepare, including partly prepared ones.
   bool has_prepared_claims(const std::string& uid) const;
   // The UIDs of all such pods.
   std::set<std::string> pods() const;
   // Returns the container's allocatedResourcesStatus (device health).
   Value health(corev1::Pod pod, corev1::Container container) const;
-  // Called with the uid of a pod for which that has changed.
-  void on_health(std::function<void(const std::string&)> callback);
+  // Called with the uid of a pod whose device health may have changed.
+  void on_health_change(std::function<void(const std::string&)> callback);
   struct AssignedDevice {
     std::string driver;
     std::string name;  // "pool/device"
@@ -102,7 +102,7 @@ class DraManager {
   const Options& options_;
   std::map<std::string, std::vector<Endpoint>> drivers_;  // the latest last
   // For drivers whose ResourceSlices have not been deleted yet.
-  std::map<std::string, TimePoint> unregistered_since_;
+  std::map<std::string, TimePoint> disconnected_since_;
   std::map<std::string, Claim> claims_;  // by uid
   KeyedMutex busy_{env_.executor};       // claims with a driver call in progress
   DeviceHealth health_;

@@ -74,7 +74,7 @@ EvictionManager::EvictionManager(Env env, const Options& options, runtime::Runti
       pressures_(pressures),
       workers_(std::move(workers)) {}
 
-Result<void> EvictionManager::prepare() {
+Result<void> EvictionManager::load_thresholds() {
   SKIFF_TRY(hard_, parse_thresholds(options_.eviction_hard));
   SKIFF_TRY(soft_, parse_thresholds(options_.eviction_soft));
   return {};
@@ -100,7 +100,7 @@ Task<void> EvictionManager::synchronize() {
   const auto over_high_threshold = [&] {
     return used_percent(signals.image_disk()) > static_cast<std::uint64_t>(options_.image_gc_high);
   };
-  // Deleted volumes are kept only for undo, so they are given up before anything else.
+  // Deleted volumes are kept only for undo, so they are purged before anything else.
   const auto low_on_disk = [&] {
     const auto on_disk = [](const ThresholdBreach& b) { return b.on_pod_disk; };
     return (over_high_threshold() && !signals.separate_image_disk) ||
@@ -115,14 +115,14 @@ Task<void> EvictionManager::synchronize() {
   if (over_high_threshold()) {
     if (runtime::ImageStore* store = images_.store()) co_await store->remove_compressed();
     signals = co_await read_signals();
-    if (over_high_threshold()) co_await collect_images(signals.image_disk());
+    if (over_high_threshold()) co_await garbage_collect_images(signals.image_disk());
     signals = co_await read_signals();
   }
   const std::vector<ThresholdBreach> hard = thresholds_met(hard_, signals);
   const std::vector<ThresholdBreach> soft = thresholds_met(soft_, signals);
   std::vector<ThresholdBreach> all = hard;
   all.insert(all.end(), soft.begin(), soft.end());
-  co_await record_conditions(all);
+  co_await report_conditions(all);
   const std::vector<ThresholdBreach> due = past_grace_period(soft);
   // Evict one pod and wait until its resources are reclaimed before choosing the next.
   if (!hard.empty()) {
@@ -130,7 +130,7 @@ Task<void> EvictionManager::synchronize() {
   } else if (!due.empty()) {
     co_await evict_one(due.front(), options_.eviction_max_grace);
   }
-  co_await check_storage();
+  co_await enforce_storage_limits();
 }
 
 std::vector<ThresholdBreach> EvictionManager::past_grace_period(
@@ -151,7 +151,7 @@ std::vector<ThresholdBreach> EvictionManager::past_grace_period(
   return out;
 }
 
-Task<void> EvictionManager::check_storage() {
+Task<void> EvictionManager::enforce_storage_limits() {
   const auto workers = workers_();
   for (const auto& worker : workers) {
     const PodPtr pod = worker->pod();
@@ -175,7 +175,7 @@ Task<void> EvictionManager::check_storage() {
   }
 }
 
-Task<void> EvictionManager::record_conditions(const std::vector<ThresholdBreach>& found) {
+Task<void> EvictionManager::report_conditions(const std::vector<ThresholdBreach>& found) {
   const TimePoint now = env_.clock->now();
   for (const ThresholdBreach& s : found) under_pressure_[s.condition] = now;
   std::erase_if(under_pressure_,
@@ -237,7 +237,7 @@ Task<bool> EvictionManager::evict_one(ThresholdBreach breach, Duration grace) {
     }
     candidates.push_back(std::move(c));
   }
-  const std::size_t chosen = rank_for_eviction(candidates);
+  const std::size_t chosen = choose_pod_to_evict(candidates);
   if (chosen == candidates.size()) co_return false;
   const Candidate& pod = candidates[chosen];
   std::string message =
@@ -265,7 +265,7 @@ void EvictionManager::record_used_images() {
   }
 }
 
-Task<void> EvictionManager::collect_images(DiskUsage disk) {
+Task<void> EvictionManager::garbage_collect_images(DiskUsage disk) {
   const auto images = co_await images_.list();
   if (!images) co_return;
   const TimePoint now = env_.clock->now();

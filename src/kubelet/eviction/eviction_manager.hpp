@@ -24,24 +24,23 @@ class EvictionManager {
                   runtime::ImageService& images, LocalVolumes& local_volumes, NodeReporter& node,
                   PressureSet& pressures, Workers workers);
 
-  // Fails if the options contain invalid thresholds.
-  Result<void> prepare();
+  // Parses the thresholds in the options. Call before run().
+  Result<void> load_thresholds();
   // Checks every 10 s until cancelled.
   Task<void> run();
 
  private:
   Task<Signals> read_signals();
   Task<void> synchronize();
-  Task<void> record_conditions(const std::vector<ThresholdBreach>& found);
+  Task<void> report_conditions(const std::vector<ThresholdBreach>& found);
   Task<bool> evict_one(ThresholdBreach breach, Duration grace);
   Task<sys::TreeUsage> directory_usage(PodPtr pod);
-  // Returns the soft thresholds whose grace period has expired. All crossed thresholds set
-  // conditions.
+  // Returns the soft thresholds whose grace period has expired. Records when each was first met.
   std::vector<ThresholdBreach> past_grace_period(const std::vector<ThresholdBreach>& soft);
   // Evicts pods that exceed their storage limits.
-  Task<void> check_storage();
-  // Removes images, least recently used first, until the disk is used less than the low mark.
-  Task<void> collect_images(DiskUsage disk);
+  Task<void> enforce_storage_limits();
+  // Removes images, least recently used first, until disk usage falls to Options::image_gc_low.
+  Task<void> garbage_collect_images(DiskUsage disk);
   void record_used_images();
 
   Env env_;

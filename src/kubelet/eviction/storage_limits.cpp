@@ -11,13 +11,13 @@ std::uint64_t quantity_bytes(const api::Value& quantity) {
   return parsed && !parsed->negative() ? static_cast<std::uint64_t>(parsed->value()) : 0;
 }
 
-// An emptyDir's own limit; 0: none, or it is memory and limited by its mount.
+// An emptyDir's sizeLimit; 0 if it has none or is in memory, where the tmpfs enforces it.
 std::uint64_t limit_of_volume(corev1::Volume volume) {
   const auto source = volume.empty_dir();
   return source.medium() == "Memory" ? 0 : quantity_bytes(source.size_limit());
 }
 
-// As upstream, a container without a limit adds nothing to it.
+// The pod's ephemeral-storage limit. As upstream, a container without a limit counts as zero.
 std::uint64_t limit_of_pod(corev1::Pod pod) {
   const api::ResourceList limits = api::pod_limits(pod.json());
   const auto it = limits.find("ephemeral-storage");

@@ -31,7 +31,7 @@ Result<void> check_known(const std::string& field, const Value& value,
   return {};
 }
 
-Result<void> read_token(const std::string& field, const Value& value, CredentialProvider& out) {
+Result<void> read_token_attributes(const std::string& field, const Value& value, CredentialProvider& out) {
   SKIFF_CHECK(check_known(
       field, value,
       {"serviceAccountTokenAudience", "requireServiceAccount", "cacheType",
@@ -104,7 +104,7 @@ Result<CredentialProvider> read_provider(const std::string& field, const Value& 
   SKIFF_TRY(out.default_cache_duration, parse_duration(field + ".defaultCacheDuration",
                                                        value["defaultCacheDuration"].as_string()));
   if (value["tokenAttributes"].is_object()) {
-    SKIFF_CHECK(read_token(field + ".tokenAttributes", value["tokenAttributes"], out));
+    SKIFF_CHECK(read_token_attributes(field + ".tokenAttributes", value["tokenAttributes"], out));
   }
   return out;
 }

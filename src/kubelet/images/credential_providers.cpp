@@ -12,7 +12,7 @@ namespace {
 
 constexpr std::int64_t kTokenSeconds = 3600;
 
-// Parts of a key of the cache; none of them has this character.
+// Joins the parts of a cache key with newlines.
 std::string key_of(std::initializer_list<std::string_view> parts) {
   std::string key;
   for (const std::string_view part : parts) {

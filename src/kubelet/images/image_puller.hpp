@@ -15,7 +15,7 @@
 
 namespace skiff::kubelet {
 
-// Why a container cannot have its image: a waiting reason with its message, and when to try again.
+// Why an image is unavailable: a waiting reason with its message, and when to try again.
 struct PullError {
   std::string reason;
   std::string message;

@@ -25,7 +25,7 @@ class PeerImageMirror {
   // `nodes` is read only before request_layer() first suspends.
   PeerImageMirror(Env env, client::TypedInformer<corev1::Node> nodes, const Options& options);
 
-  // Implements `runtime::PeerImageMirror`. Fails with not_found if no peer has the layer or `self`
+  // Implements `runtime::PeerLayerFetcher`. Fails with not_found if no peer has the layer or `self`
   // is null. `self` is held because a pull may outlive the kubelet.
   static Task<Result<std::unique_ptr<http::ResponseStream>>> request_layer(
       std::shared_ptr<PeerImageMirror> self, std::string image, runtime::LayerDigests layer,

@@ -146,16 +146,16 @@ NodeReporter::NodeReporter(Env env, client::Client& client, runtime::Runtime& ru
   allocatable_["memory"] = allocatable_of(in_kibibytes(without_huge_pages), options, "memory");
 }
 
-void NodeReporter::set_network_ready(bool ready, std::string message) {
-  network_ready_ = ready;
-  network_message_ = std::move(message);
+void NodeReporter::set_ready(bool ready, std::string message) {
+  ready_ = ready;
+  not_ready_message_ = std::move(message);
 }
 
 void NodeReporter::add_conditions(corev1::NodeStatus before, StatusEditor status) const {
   const std::string now = format_time(env_.clock->wall());
   const runtime::RuntimeInfo info = runtime_.info();
-  const bool ready = info.ready && network_ready_;
-  const std::string not_ready_message = !info.ready ? info.message : network_message_;
+  const bool ready = info.ready && ready_;
+  const std::string not_ready_message = !info.ready ? info.message : not_ready_message_;
   const auto add = [&](const char* type, bool value, const char* reason, std::string message) {
     const char* text = value ? "True" : "False";
     const std::string since =
@@ -282,7 +282,7 @@ Task<void> NodeReporter::register_node() {
     Document<corev1::Node> node = make_node();
     if (!known && known.error().code == Code::not_found) {
       Document<corev1::NodeStatus> status = co_await make_status(api::absent<corev1::NodeStatus>());
-      if (!network_ready_) status.edit().clear_conditions();
+      if (!ready_) status.edit().clear_conditions();
       node.edit().set_status(std::move(status));
       for (const std::string& text : options_.node_taints) {
         node.edit().spec().taints().add(parse_taint(text));
@@ -298,7 +298,7 @@ Task<void> NodeReporter::register_node() {
       auto patching = nodes_.patch(key_, api::PatchType::merge, std::move(node));
       known = co_await std::move(patching);
     }
-    if (known && !network_ready_) co_return;
+    if (known && !ready_) co_return;
     if (known && co_await write_status()) co_return;
     if (!known && last_failure != known.error().message) {
       last_failure = known.error().message;

@@ -39,7 +39,7 @@ class NodeReporter {
   // Creates or updates the Node, retrying until it succeeds. Omits conditions while the network is
   // not ready; call report() next.
   Task<void> register_node();
-  // Writes the status if it changed. Tried again until it succeeds.
+  // Writes the status if it changed. Retries until it succeeds.
   Task<void> report();
   // Makes one brief attempt to write the status and leaves retries to run(). For callers that must
   // work on a full disk or without the API server.
@@ -49,7 +49,9 @@ class NodeReporter {
   Task<void> run();
   // allocatable as text, for the downward API.
   const std::map<std::string, std::string>& allocatable() const noexcept { return allocatable_; }
-  void set_network_ready(bool ready, std::string message);
+  // Sets the kubelet's part of the Ready condition: false while the pod network is not ready, and
+  // during a shutdown. `message` gives the cause.
+  void set_ready(bool ready, std::string message);
   // Read at each report; outlives this.
   void set_pressures(const std::set<std::string>* pressures) { pressures_ = pressures; }
   // Status from other components, fetched for each report.
@@ -82,9 +84,9 @@ class NodeReporter {
   std::map<std::string, std::string> allocatable_;
   std::function<Extras()> read_extras_;
   bool reported_ = false;
-  bool outdated_ = false;  // try_report() failed
-  bool network_ready_ = true;
-  std::string network_message_;
+  bool outdated_ = false;  // run() must write the status
+  bool ready_ = true;
+  std::string not_ready_message_;
   const std::set<std::string>* pressures_ = nullptr;
   Ptr<api::coordinationv1::Lease> lease_;  // as last written; null if unknown
   TimePoint status_written_{};

@@ -122,7 +122,7 @@ std::vector<ThresholdBreach> thresholds_met(const std::vector<Threshold>& thresh
   return out;
 }
 
-std::size_t rank_for_eviction(const std::vector<Candidate>& candidates) {
+std::size_t choose_pod_to_evict(const std::vector<Candidate>& candidates) {
   const auto rank = [](const Candidate& c) {
     const bool exceeds_request = c.usage > c.request;
     const std::int64_t excess =

@@ -40,7 +40,7 @@ struct ThresholdBreach {
   std::string threshold;
   std::uint64_t available = 0;
   std::string signal;  // the threshold's
-  // Whose files count against it. With one file system, a disk signal has both.
+  // The file systems that it applies to. If they are the same, a disk signal sets both.
   bool on_pod_disk = false, on_image_disk = false;
 };
 std::vector<ThresholdBreach> thresholds_met(const std::vector<Threshold>& thresholds,
@@ -54,6 +54,6 @@ struct Candidate {
 };
 // Ranks pods by whether usage exceeds requests, then by priority, then by the excess. Returns the
 // index of the pod to evict, or candidates.size() if there is none.
-std::size_t rank_for_eviction(const std::vector<Candidate>& candidates);
+std::size_t choose_pod_to_evict(const std::vector<Candidate>& candidates);
 
 }  // namespace skiff::kubelet

@@ -55,7 +55,7 @@ Task<TimePoint> ContainerStarter::start_all(std::vector<std::string> names) {
 
 Task<std::optional<TimePoint>> ContainerStarter::start(std::string name) {
   if (!find_container(*pod_, name).is_set()) co_return TimePoint::max();
-  if (const auto later = back_off_until(find_container(*pod_, name))) co_return later;
+  if (const auto later = update_back_off(find_container(*pod_, name))) co_return later;
   std::optional<PullOutcome> pulled = co_await pull(name);
   if (!pulled) co_return TimePoint();
   if (!pulled->image && pulled->problem.unreachable && ctx_.options.reuse_last_image) {
@@ -81,7 +81,7 @@ Task<std::optional<TimePoint>> ContainerStarter::start(std::string name) {
   co_return ctx_.env.clock->now() + kStartRetryDelay;
 }
 
-std::optional<TimePoint> ContainerStarter::back_off_until(corev1::Container container) {
+std::optional<TimePoint> ContainerStarter::update_back_off(corev1::Container container) {
   const std::string& name = container.name();
   const auto last = containers_.newest(name);
   if (!last || last->state != runtime::ContainerState::exited) return std::nullopt;

@@ -37,8 +37,9 @@ class ContainerStarter {
 
   // Returns when to retry, or nothing if the container has started.
   Task<std::optional<TimePoint>> start(std::string name);
-  // When a container that has exited may run again; empty if now.
-  std::optional<TimePoint> back_off_until(corev1::Container container);
+  // Counts a new exit of the container and reports its back-off. Returns when the container may run
+  // again; empty if now.
+  std::optional<TimePoint> update_back_off(corev1::Container container);
   // Empty if the pod starts stopping first.
   Task<std::optional<PullOutcome>> pull(std::string name);
   Task<std::optional<runtime::Image>> last_image(std::string name);

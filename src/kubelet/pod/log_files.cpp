@@ -14,8 +14,8 @@ constexpr std::size_t kMaxFileName = 255;
 
 std::string owned_logs(const std::string& root_dir) { return root_dir + "/pod-logs"; }
 
-// /var/log/containers for /var/log/pods.
-fs::path links_beside(const fs::path& pods_dir) { return pods_dir.parent_path() / "containers"; }
+// Returns /var/log/containers for /var/log/pods.
+fs::path container_links_directory(const fs::path& pods_dir) { return pods_dir.parent_path() / "containers"; }
 
 Result<void> make_symlink(const fs::path& target, const fs::path& link) {
   std::error_code ec;
@@ -27,7 +27,7 @@ Result<void> make_symlink(const fs::path& target, const fs::path& link) {
 
 void remove_links_to(const fs::path& pods_dir, const std::string& prefix) {
   std::error_code ec;
-  for (const auto& link : fs::directory_iterator(links_beside(pods_dir), ec)) {
+  for (const auto& link : fs::directory_iterator(container_links_directory(pods_dir), ec)) {
     if (fs::read_symlink(link, ec).string().starts_with(prefix)) fs::remove(link, ec);
   }
 }
@@ -49,7 +49,7 @@ Result<void> link_container_log(const Options& options, const runtime::SandboxCo
   std::string name =
       pod.name + "_" + pod.name_space + "_" + container.config.name + "-" + container.id;
   name.resize(std::min(name.size(), kMaxFileName - kSuffix.size()));
-  return make_symlink(container.log_path, links_beside(options.log_dir) / (name += kSuffix));
+  return make_symlink(container.log_path, container_links_directory(options.log_dir) / (name += kSuffix));
 }
 
 void remove_container_log(const Options& options, const runtime::ContainerStatus& container) {

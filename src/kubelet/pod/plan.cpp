@@ -83,7 +83,7 @@ bool may_replace_sandbox(corev1::Pod pod, const Observed& observed) {
   return !any_ran;
 }
 
-// Kills a running container whose image changed or whose probe failed.
+// Plans to kill a running container whose image changed or whose probe failed.
 void plan_kill(corev1::Container container, const Observed& observed, Actions& actions) {
   const std::string& name = container.name();
   const ContainerStatus* s = observed.container(name);

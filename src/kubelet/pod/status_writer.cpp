@@ -21,7 +21,7 @@ bool covers(const Value& actual, const Value& desired) {
   }
   if (desired.is_array()) {
     if (actual.size() != desired.size()) {
-      // Conditions may hold others' entries besides ours.
+      // The conditions may include some that other components own.
       if (desired.empty() || !desired.items()[0].has(kMergeKey))
         return desired.empty() && actual.empty();
     }
@@ -124,7 +124,7 @@ void StatusWriter::forget(const std::string& uid) {
 Task<void> StatusWriter::run() {
   for (std::string last_failure;;) {
     while (pending_.empty()) co_await changed_.wait();
-    co_await yield();  // workers that are ready in this turn join the batch
+    co_await yield();  // workers that are ready in this iteration join the batch
     const std::map<std::string, Pending> batch = std::exchange(pending_, {});
     // Entries that forget() removes during the write must not be added back.
     for (const auto& [uid, p] : batch) last_.try_emplace(uid);

@@ -80,7 +80,7 @@ class PodWorker {
   Task<void> remove_from_node();
   // Frees everything but the containers' records and logs. Returns false if anything is left.
   Task<bool> clean_up();
-  // Calls clean_up() until it has succeeded once.
+  // Calls clean_up() unless it has succeeded before. Returns when to retry.
   Task<TimePoint> sync_clean_up();
   Task<bool> unprepare_claims();
 

@@ -1,4 +1,4 @@
-// What probes have found out about a container.
+// Probe types and results.
 #pragma once
 
 #include <cstdint>

@@ -12,7 +12,7 @@ Descriptor::Descriptor(Executor executor, int fd) : fd_(executor) {
 }
 
 std::optional<std::string> Descriptor::read_now() {
-  // Everything here belongs to one thread, so that all descriptors can share this.
+  // All descriptors are used on the event loop, so they can share one buffer.
   static char buffer[32 * 1024];
   for (;;) {
     if (!fd_.is_open()) return std::string();

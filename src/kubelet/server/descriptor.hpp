@@ -11,17 +11,17 @@ namespace skiff::kubelet {
 
 class Descriptor {
  public:
-  // Takes over `fd`, which does not block; -1: there is none.
+  // Takes ownership of `fd`, which must be non-blocking, or -1.
   Descriptor(Executor executor, int fd);
   bool is_open() const noexcept { return fd_.is_open(); }
 
   // Returns the available data, "" at EOF, or nullopt if the read would block.
   std::optional<std::string> read_now();
-  // Returns when there may be something, and after wake().
+  // Returns when data may be available, or after wake().
   Task<void> readable();
-  // At least one byte; empty at the end.
+  // Returns at least one byte, or "" at EOF.
   Task<std::string> read();
-  // False when the other end is gone.
+  // Returns false if either end is closed.
   Task<bool> write(std::string bytes);
 
   void wake();

@@ -1,4 +1,4 @@
-// The kubelet's HTTPS API, used by the API server (logs) and by monitoring.
+// The kubelet's HTTPS API, used by the API server (logs, streams), monitoring and other nodes.
 #pragma once
 
 #include <functional>
@@ -27,7 +27,7 @@ class NodeApi final : public http::Handler {
     return auth_.authenticate(header);
   }
 
-  // Until this is called, requests for pods wait, because they would not find those that run.
+  // Until this is called, requests for pods wait, because running pods have no worker yet.
   void mark_pods_adopted();
 
  private:
@@ -52,7 +52,7 @@ class NodeApi final : public http::Handler {
   Signal adoption_{env_.executor};
 };
 
-// The query of /containerLogs. bad_request for values that make no sense.
+// Parses the query of /containerLogs. Fails with bad_request on an invalid value.
 Result<LogOptions> parse_log_options(const http::Query& query, WallTime now);
 
 }  // namespace skiff::kubelet

@@ -108,7 +108,7 @@ Task<void> PortForward::refuse(std::uint32_t channel, std::string reason) {
   co_await link_->finish(channel);
 }
 
-// One of the two streams of a connection.
+// Accepts one of the two streams of a connection, and starts forwarding once both are open.
 Task<void> PortForward::open(const Channels::Event* event) {
   const http::Headers& headers = event->headers;
   const std::string type(headers.get("streamType"));

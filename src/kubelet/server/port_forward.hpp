@@ -51,12 +51,13 @@ class PortForward {
   std::string sandbox_id_;
   std::unique_ptr<http::Channels> link_;
   bool fixed_ports_ = false;                          // the client cannot ask for more connections
-  std::map<std::string, ConnectionPtr> incomplete_;   // by request: one of two streams is there
-  std::map<std::uint32_t, ConnectionPtr> connected_;  // by the channel of their bytes
+  std::map<std::string, ConnectionPtr> incomplete_;   // by request ID; only one stream is open
+  std::map<std::uint32_t, ConnectionPtr> connected_;  // by data channel
   TaskGroup tasks_;
 };
 
-// "80", "8080,9090"; bad_request for what is no port, and for more than there are channels for.
+// Parses the `port` parameters, such as "8080,9090". Fails with bad_request on an invalid port, or
+// on more than 128.
 Result<std::vector<std::uint16_t>> parse_ports(const http::Query& query);
 
 }  // namespace skiff::kubelet

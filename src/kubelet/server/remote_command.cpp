@@ -12,7 +12,7 @@ namespace {
 // How long to wait for output after exit. Terminals deliver it late, and child processes may keep
 // the pipe open indefinitely.
 constexpr Duration kOutputDrainTimeout = 100ms;
-constexpr std::size_t kMaxSize = 1024;
+constexpr std::size_t kMaxResizeMessageBytes = 1024;
 
 CommandStatus status_of(std::string_view result) {
   CommandStatus status;
@@ -57,7 +57,7 @@ std::optional<runtime::TerminalSize> TerminalSizeReader::feed(std::string_view b
     };
     size = runtime::TerminalSize{side("Width"), side("Height")};
   }
-  if (pending_.size() > kMaxSize) pending_.clear();
+  if (pending_.size() > kMaxResizeMessageBytes) pending_.clear();
   return size;
 }
 
@@ -127,7 +127,7 @@ Task<void> RemoteCommand::copy_output(Output* output) {
       if (!sent) break;
     } else if (drained) {
       break;
-    } else if (exited_) {
+    } else if (finishing_) {
       co_await race(output->descriptor.readable(), env_.clock->sleep_for(kOutputDrainTimeout));
       drained = true;
     } else {
@@ -148,7 +148,7 @@ Task<void> RemoteCommand::wait_for_exit() {
 }
 
 Task<void> RemoteCommand::finish(CommandStatus status) {
-  if (std::exchange(exited_, true)) co_return;
+  if (std::exchange(finishing_, true)) co_return;
   out_->descriptor.wake();
   err_->descriptor.wake();
   while (open_outputs_ > 0) co_await output_done_.wait();

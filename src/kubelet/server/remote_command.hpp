@@ -40,7 +40,7 @@ CommandStatus failure_status(const std::string& reason);
 // Parses terminal resize messages: a stream of JSON documents, split arbitrarily.
 class TerminalSizeReader {
  public:
-  // The last size that `bytes` completes.
+  // Returns the size in the last message that `bytes` completes, if any.
   std::optional<runtime::TerminalSize> feed(std::string_view bytes);
 
  private:
@@ -84,7 +84,7 @@ class RemoteCommand {
   std::optional<Descriptor> input_;
   std::optional<Output> out_;
   std::optional<Output> err_;
-  bool exited_ = false;   // the process has ended: what it wrote is there
+  bool finishing_ = false;   // finish() was called; the outputs are being drained
   int open_outputs_ = 0;  // outputs that have not reached EOF
   Signal output_done_;
   TerminalSizeReader sizes_;

@@ -8,7 +8,7 @@
 
 namespace skiff::kubelet {
 
-// The most that each can hold, in bytes. A session has compression state, one SPDY control frame,
+// Upper bounds of memory use, in bytes. A session has compression state, one SPDY control frame,
 // and one read in each direction. A forwarded connection has two reads from the client and one from
 // the pod.
 inline constexpr std::size_t kSessionBytes = 256 * 1024, kForwardedConnectionBytes = 104 * 1024;

@@ -195,8 +195,8 @@ Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* e
     co_return Error{Code::internal, "the container is not running"};
   }
   SKIFF_CO_TRY(const Shares::Lease memory, quota->reserve(kSessionBytes));
-  // From here on closing the connection is what ends this, also when the server stops: the streams'
-  // tasks have to be joined.
+  // Disable cancellation, because the streams' tasks must be joined. A server that stops ends the
+  // session by closing the connection.
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
   const bool websocket = http::is_websocket_request(request);
   auto accepting = websocket
@@ -224,7 +224,7 @@ Task<Result<void>> NodeStreams::forward(http::Request request, http::Exchange* e
   SKIFF_CO_TRY(std::vector<std::uint16_t> ports, parse_ports(request.query));
   SKIFF_CO_TRY(const Shares::Lease memory, quota->reserve(kSessionBytes));
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
-  std::unique_ptr<http::ByteStream> tunnel;  // SPDY within WebSocket, as kubectl has it
+  std::unique_ptr<http::ByteStream> tunnel;  // SPDY within WebSocket, as kubectl uses
   std::unique_ptr<Channels> link;
   if (http::is_websocket_request(request)) {
     SKIFF_CO_TRY(const Subprotocol subprotocol,

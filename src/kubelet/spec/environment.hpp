@@ -77,8 +77,8 @@ Task<Result<Environment>> make_environment(PodPtr pod, std::string container,
 Result<std::string> expand(std::string_view text, const Environment& environment, Budget& bytes);
 // The same for a subPathExpr: invalid when a variable has no value.
 Result<std::string> expand_path(std::string_view text, const Environment& environment);
-// What `name` is set to in the text of an environment file: lines NAME='value', where the value may
-// go on over several lines, and comments (KEP-3721). Empty when the file does not set it.
+// Returns the value of `name` in the text of an environment file: lines NAME='value', where the
+// value may span several lines, and comments (KEP-3721). Empty when the file does not set it.
 Result<std::optional<std::string>> env_file_value(std::string_view text, std::string_view name);
 
 // A downward API field ("metadata.labels['app']", "status.podIP", ...) as text.

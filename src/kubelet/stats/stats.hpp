@@ -24,7 +24,7 @@ class StatsProvider {
 
   // `only_cpu_and_memory`: without file systems, which take longer to measure.
   Task<Value> summary(bool only_cpu_and_memory);
-  // Prometheus' text format.
+  // /metrics/resource, in the Prometheus text format.
   Task<std::string> resource_metrics();
   // /metrics/cadvisor: the series that dashboards and the Prometheus operator's rules read.
   Task<std::string> cadvisor_metrics();
@@ -40,8 +40,8 @@ class StatsProvider {
   // Returns the CPU usage rate since the previous sample of `key`.
   std::uint64_t rate_of(const std::string& key, WallTime at, std::uint64_t cpu_nanoseconds);
   Value usage_of(const std::string& key, const runtime::Usage& usage);
-  // The CPU and memory that the node uses, which is all that `host` does unless it is a node of a
-  // local cluster. Empty if unknown.
+  // The node's CPU and memory usage. It is that of `host`, except on a node of a local cluster.
+  // Empty if unknown.
   Task<std::optional<runtime::Usage>> measure_node(NodeUsage host);
   Value node_stats(const NodeUsage& host, const std::optional<runtime::Usage>& node_usage,
                    WallTime at);

@@ -251,7 +251,7 @@ Result<void> write_atomically(const std::string& directory, const VolumeFiles& f
   if (ec) return errno_error(ec.value(), "link " + temporary.string());
   fs::rename(temporary, data, ec);
   if (ec) return errno_error(ec.value(), "rename " + data.string());
-  // What is left because it is a mount point goes with the pod's directory.
+  // A mount point cannot be removed now; it is removed with the pod's directory.
   if (!old.empty()) (void)sys::remove_tree(root / old);
   return link_names(root, "..data");
 }

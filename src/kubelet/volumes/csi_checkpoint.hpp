@@ -11,7 +11,7 @@ namespace skiff::kubelet {
 
 struct CsiCheckpoint {
   std::string uid;   // the pod's
-  std::string name;  // of the PersistentVolume, or of the pod's own volume
+  std::string name;  // of the PersistentVolume, or of an inline volume
   std::string driver;
   std::string handle;
   std::string attachment;  // name of its VolumeAttachment, "" where it needs none
@@ -23,7 +23,7 @@ struct CsiCheckpoint {
   std::string key() const { return driver + "^" + handle; }
 };
 
-// Makes the directories that a driver expects, too.
+// Also creates the directories that a driver expects.
 Result<void> write_csi_checkpoint(const std::string& root, const CsiCheckpoint& checkpoint);
 std::vector<CsiCheckpoint> read_csi_checkpoints(const std::string& root, const std::string& uid);
 std::vector<CsiCheckpoint> read_all_csi_checkpoints(const std::string& root);

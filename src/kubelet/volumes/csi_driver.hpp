@@ -43,7 +43,7 @@ struct CsiVolume {
 
 struct CsiNodeInfo {
   std::string node_id;
-  std::int64_t max_volumes = 0;  // 0: the driver does not say
+  std::int64_t max_volumes = 0;  // 0: no limit reported
   Strings topology;
 };
 

@@ -12,7 +12,7 @@ namespace {
 namespace storagev1 = api::storagev1;
 
 constexpr const char* kNodeIds = "csi.volume.kubernetes.io/nodeid";
-constexpr int kAttempts = 5;  // others write the same objects
+constexpr int kMaxRetries = 5;  // after conflicts
 
 Document<storagev1::CSINodeDriver> csi_node_entry(const std::string& name,
                                                   const CsiNodeInfo& info) {
@@ -139,7 +139,7 @@ Task<Result<void>> CsiDrivers::update_csi_node(std::string name, const CsiNodeIn
     if (written) co_return Result<void>();
     const Code code = written.error().code;
     const bool raced = code == Code::conflict || code == Code::already_exists;
-    if (!raced || attempt == kAttempts) co_return written.error();
+    if (!raced || attempt == kMaxRetries) co_return written.error();
   }
 }
 

@@ -17,7 +17,7 @@ namespace {
 
 namespace storagev1 = api::storagev1;
 
-constexpr Duration kRepublish = 1min;
+constexpr Duration kRepublishPeriod = 1min;
 // Finds an expansion where the node may not watch claims. Upstream syncs pods as often.
 constexpr Duration kClaimPollPeriod = 1min;
 constexpr Duration kInfeasibleRetry = 5min;
@@ -41,7 +41,7 @@ bool applies_fs_group(storagev1::FSGroupPolicy policy, const CsiVolumeCapability
          capability.access_mode.starts_with("ReadWriteOnce") && !capability.fs_type.empty();
 }
 
-// From then on, the attach/detach controller does not detach the volume.
+// Once this is true, the attach/detach controller does not detach the volume.
 bool is_attached_and_in_use(corev1::Node node, const std::string& key) {
   const std::string name = "kubernetes.io/csi/" + key;
   const auto status = node.status();
@@ -196,9 +196,9 @@ Task<Result<void>> CsiVolumes::read_csi_driver(MountPtr mount) {
   co_return Result<void>();
 }
 
-// Waits for the attachment, which the attach/detach controller requests and the driver's attacher
-// completes.
-Task<Result<void>> CsiVolumes::attach(MountPtr mount) {
+// Marks the volume as in use, and fails unless it is attached. The attach/detach controller
+// requests the attachment, and the driver's attacher completes it.
+Task<Result<void>> CsiVolumes::verify_attached(MountPtr mount) {
   const CsiCheckpoint& r = mount->checkpoint;
   // Report the volume as in use first, so that it is not detached concurrently.
   if (in_use_.emplace(r.uid, mount->key()).second && report_) co_await report_();
@@ -248,7 +248,7 @@ Task<Result<Strings>> CsiVolumes::read_secret(api::NamespacedName key) {
   co_return out;
 }
 
-// KEP-2047: tokens of the pod's account, for drivers that act in its name.
+// KEP-2047: tokens of the pod's ServiceAccount, for drivers that act on its behalf.
 Task<Result<void>> CsiVolumes::add_tokens(MountPtr mount) {
   const PodPtr pod = mount->pod;
   const auto csi_driver = mount->csi_driver;
@@ -277,7 +277,7 @@ Task<Result<std::string>> CsiVolumes::publish(MountPtr mount) {
   const auto csi_driver = mount->csi_driver;
   const auto spec = csi_driver->spec();
   if (!mount->checkpoint.ephemeral && (!spec.has_attach_required() || spec.attach_required())) {
-    SKIFF_CO_CHECK(co_await attach(mount));
+    SKIFF_CO_CHECK(co_await verify_attached(mount));
   } else {
     // The CSIDriver may have changed while the pod was waiting for an attachment.
     co_await release_unmounted(mount->checkpoint.uid, key);
@@ -288,7 +288,7 @@ Task<Result<std::string>> CsiVolumes::publish(MountPtr mount) {
   const KeyedMutex::Lock lock = co_await busy_.lock(key);
   SKIFF_CO_CHECK(co_await this->mount(mount, driver));
   mount->republish_at =
-      spec.requires_republish() ? env_.clock->now() + kRepublish : TimePoint::max();
+      spec.requires_republish() ? env_.clock->now() + kRepublishPeriod : TimePoint::max();
   mounted_[mount->id()] = mount;
   co_return mount->checkpoint.target;
 }
@@ -364,7 +364,7 @@ bool is_infeasible(const Error& error) {
 
 }  // namespace
 
-// The PV is larger than the PVC's reported capacity, so have the driver expand the file system.
+// If the PV is larger than the PVC's reported capacity, has the driver expand the file system.
 Task<Result<void>> CsiVolumes::expand_volume(MountPtr mount, ClaimPtr claim, VolumePtr volume) {
   const Value& desired_size = volume->spec().capacity()["storage"];
   const auto size = api::Quantity::parse(desired_size.as_string());

@@ -79,7 +79,7 @@ class CsiVolumes {
   // Publishes a CSI ephemeral inline volume.
   Task<Result<std::string>> publish_inline(PodPtr pod, corev1::Volume source);
   // Unpublishes all of the pod's volumes. Succeeds if there are none. A failure to unstage does not
-  // hold the pod: the volume stays in use, and run() retries.
+  // block the pod's removal: the volume stays in use, and run() retries.
   Task<Result<void>> unpublish_all(std::string uid);
   // Runs until cancelled.
   Task<void> run();
@@ -87,16 +87,17 @@ class CsiVolumes {
   // CSI volume, and zeros if the driver does not report it.
   Task<std::optional<DiskUsage>> usage(std::string uid, std::string target);
 
-  // When one of the pod's volumes must be published again (requiresRepublish);
-  // TimePoint::max() for never.
+  // When one of the pod's volumes must be published again (requiresRepublish) or polled for
+  // expansion; TimePoint::max() for never.
   TimePoint next_renewal(const std::string& uid) const;
   // Returns true if the pod still has volumes to unpublish. Blocks briefly.
   bool has_checkpoints(const std::string& uid) const;
 
-  // "kubernetes.io/csi/DRIVER^HANDLE" of what may not be detached now: Node.status.volumesInUse.
+  // Node.status.volumesInUse: the volumes that must not be detached, each as
+  // "kubernetes.io/csi/DRIVER^HANDLE".
   std::vector<std::string> in_use() const;
   // Called, and waited for, when in_use() has changed.
-  void on_use(std::function<Task<void>()> report) { report_ = std::move(report); }
+  void on_in_use_change(std::function<Task<void>()> report) { report_ = std::move(report); }
 
  private:
   // The state of one volume of one pod.
@@ -105,7 +106,7 @@ class CsiVolumes {
 
   Task<Result<std::string>> publish(MountPtr mount);
   Task<Result<void>> read_csi_driver(MountPtr mount);
-  Task<Result<void>> attach(MountPtr mount);
+  Task<Result<void>> verify_attached(MountPtr mount);
   // Ends the pod's use of the attachments that it has no checkpoint for, and so has not mounted:
   // of the volume `key`, or of all volumes if that is empty.
   Task<void> release_unmounted(std::string uid, std::string key);

@@ -156,7 +156,7 @@ Result<void> make_empty_dir(const std::string& path, corev1::Pod pod,
   return make_directory(path, mode, fs_group_of(pod));
 }
 
-Result<void> check_host_path(corev1::HostPathVolumeSource source) {
+Result<void> ensure_host_path(corev1::HostPathVolumeSource source) {
   using Type = corev1::HostPathType;
   const std::string& path = source.path();
   const Type type = source.type();

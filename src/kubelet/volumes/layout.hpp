@@ -1,4 +1,4 @@
-// Volumes that are plain directories on the node, and where they are. The paths match upstream,
+// The types of volumes, and their directories on the node. The paths match upstream,
 // because backup tools and virtualization add-ons look for them.
 #pragma once
 
@@ -51,6 +51,6 @@ Result<void> make_directory(const std::string& path, int mode, std::int64_t grou
 Result<void> make_empty_dir(const std::string& path, corev1::Pod pod,
                             corev1::EmptyDirVolumeSource source);
 // Also creates the path if its type says so.
-Result<void> check_host_path(corev1::HostPathVolumeSource source);
+Result<void> ensure_host_path(corev1::HostPathVolumeSource source);
 
 }  // namespace skiff::kubelet

@@ -62,7 +62,8 @@ struct DirectoryState {
   bool created = false;  // for a shared volume that was unused
 };
 
-// Restores retained data, even if no pod uses the volume yet. Blocks.
+// Restores retained data, even if no pod uses the volume yet, or creates the directory of an unused
+// shared volume. Blocks.
 DirectoryState restore_directory(const std::string& storage, corev1::PersistentVolume volume) {
   Result<void> restored = restore_volume(storage, volume);
   const bool creates = restored && is_unused_volume(volume) &&
@@ -151,7 +152,8 @@ Task<Result<std::vector<ReleasedVolume>>> LocalVolumes::list_unreferenced(Offlin
 }
 
 Task<bool> LocalVolumes::purge(std::string released_name) {
-  if (referenced_names(volumes_.list()).contains(released_name)) co_return false;  // since the list
+  // A PersistentVolume may have appeared since the caller listed the data.
+  if (referenced_names(volumes_.list()).contains(released_name)) co_return false;
   auto remove = [dir = options_.storage_dir, released_name] {
     return purge_released_volume(dir, released_name);
   };
@@ -239,10 +241,10 @@ Task<Result<client::Outcome>> LocalVolumes::reconcile(api::NamespacedName key) {
   if (!volume->has_finalizer(kFinalizer)) co_return client::Outcome();
   if (!is_file_name(volume->name())) co_return invalid("the volume's name is not a file name");
   if (awaits_release(*volume)) co_return co_await release(volume);
-  co_return co_await check(volume);
+  co_return co_await sync_directory(volume);
 }
 
-Task<Result<client::Outcome>> LocalVolumes::check(VolumePtr volume) {
+Task<Result<client::Outcome>> LocalVolumes::sync_directory(VolumePtr volume) {
   auto restore = [storage = options_.storage_dir, volume]() -> Result<DirectoryState> {
     return restore_directory(storage, *volume);
   };

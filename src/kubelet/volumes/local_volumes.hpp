@@ -20,8 +20,8 @@ class LocalVolumes final : public client::Reconciler {
   // *this outlives the group.
   void start(TaskGroup& group);
 
-  // Volumes are writable by everyone, for the pods' users. So this makes their parent keep local
-  // users out, also where it is a link to another disk.
+  // Volumes are writable by everyone, for the pods' users. So this denies local users access to the
+  // storage directory, even if it is a link to another disk.
   Task<void> restrict_storage();
 
   // Removes the oldest retained data that no PersistentVolume names. Returns false if there is
@@ -35,7 +35,7 @@ class LocalVolumes final : public client::Reconciler {
  private:
   using VolumePtr = Ptr<corev1::PersistentVolume>;
   // Restores the volume's retained data, and records on the volume whether it has a directory.
-  Task<Result<client::Outcome>> check(VolumePtr volume);
+  Task<Result<client::Outcome>> sync_directory(VolumePtr volume);
   // Reclaims the data of a deleted volume, and removes the finalizer.
   Task<Result<client::Outcome>> release(VolumePtr volume);
   // Periodically enqueues the volumes whose directory has disappeared or reappeared.

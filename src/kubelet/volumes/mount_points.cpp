@@ -8,7 +8,8 @@
 namespace skiff::kubelet {
 namespace {
 
-// Without links, as the kernel names mounts. The last part is left alone: it may be the mount.
+// Resolves symlinks as the mount table does, but not in the last component, which may be a hung
+// mount.
 std::string real_path(const std::string& path) {
   std::error_code ec;
   const std::filesystem::path given(path);

@@ -62,7 +62,7 @@ Result<void> run_command(const std::vector<std::string>& argv) {
   return invalid(join(argv, " ") + ": " + result.errors);
 }
 
-// A disk gets a file system only when nothing is known to be on it, not even a partition table.
+// Formats the disk only if blkid finds no signature on it, not even a partition table.
 Result<void> format_if_empty(const std::string& device, const std::string& type) {
   if (type.find('/') != std::string::npos)
     return invalid("\"" + type + "\" is not a valid file system type");
@@ -92,8 +92,8 @@ Result<void> mount_disk(const std::string& device, corev1::PersistentVolumeSpec 
   return run_command({"mount", "-o", options, device, at});
 }
 
-// Where the files of a volume of the type `local` are: in its directory, or at `pod_path` for a
-// disk.
+// Mounts a volume of the type `local` at `pod_path` and applies the pod's fsGroup. Returns the path
+// for containers: the volume's directory, or `pod_path` for a disk.
 Result<std::string> mount_local(corev1::Pod pod, corev1::PersistentVolumeSpec spec,
                                 const std::string& disk, const std::string& pod_path) {
   std::string path = spec.local().path();
@@ -173,7 +173,7 @@ Task<VolumeManager::UsageByPod> VolumeManager::usage(std::vector<PodPtr> pods) {
   co_return out;
 }
 
-Task<Result<std::string>> VolumeManager::open_local(PodPtr pod,
+Task<Result<std::string>> VolumeManager::set_up_local(PodPtr pod,
                                                     Ptr<corev1::PersistentVolume> volume) {
   const auto spec = volume->spec();
   const std::string pod_path =
@@ -222,7 +222,7 @@ Task<Result<void>> VolumeManager::set_up_claim(PodPtr pod, corev1::Volume pod_vo
   if (spec.has_csi()) {
     if (csi_ == nullptr) co_return invalid("CSI is not available on this node");
     SKIFF_CO_TRY(std::string target, co_await csi_->publish_claim(pod, pod_volume, claim, volume));
-    claim_paths_[pod->uid()][name].path = std::move(target);
+    volume_paths_[pod->uid()][name].path = std::move(target);
     co_return Result<void>();
   }
   if (spec.has_nfs()) {
@@ -268,9 +268,9 @@ Task<Result<void>> VolumeManager::set_up_host_volume(PodPtr pod, std::string nam
   }
   std::string where = path;
   if (local && !block) {  // a hostPath directory keeps its owner, as in upstream
-    SKIFF_CO_TRY(where, co_await open_local(pod, volume));
+    SKIFF_CO_TRY(where, co_await set_up_local(pod, volume));
   }
-  ClaimPath& known = claim_paths_[pod->uid()][name];
+  VolumePath& known = volume_paths_[pod->uid()][name];
   // A refresh must not accept the empty directory that an unmounted disk leaves.
   if (known.requirement != Requirement::is_mount_point) known.requirement = requirement;
   known.path = std::move(where);

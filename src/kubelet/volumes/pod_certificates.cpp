@@ -18,7 +18,7 @@ using api::certificatesv1::PodCertificateRequest;
 
 // An unanswered or refused request is replaced after this time.
 constexpr Duration kCertificateRequestLifetime = 10min;
-// Timers stop during a suspend, so the calendar time of a renewal is checked this often.
+// Timers stop during a suspend, so the wall-clock time of a renewal is checked this often.
 constexpr Duration kRenewalCheckPeriod = 1min;
 
 }  // namespace
@@ -81,9 +81,9 @@ Task<Result<void>> PodCertificates::advance(PodPtr pod, corev1::PodCertificatePr
                                             Credential* credential) {
   if (credential->request && credential->request->abandon_at <= env_.clock->now()) {
     credential->request.reset();
-    credential->refusal.reset();
+    credential->denial.reset();
   }
-  if (credential->refusal) co_return *credential->refusal;
+  if (credential->denial) co_return *credential->denial;
   if (!credential->request) {
     SKIFF_CO_TRY(credential->request, co_await create_request(pod, source));
     co_await env_.clock->sleep_for(200ms);  // most signers answer at once
@@ -94,11 +94,11 @@ Task<Result<void>> PodCertificates::advance(PodPtr pod, corev1::PodCertificatePr
 
 Task<Result<PodCertificates::Request>> PodCertificates::create_request(
     PodPtr pod, corev1::PodCertificateProjection source) {
-  const corev1::PodSpec of_pod = pod->spec();
+  const corev1::PodSpec pod_spec = pod->spec();
   auto reading_account =
-      client_.get(client::resources::kServiceAccounts.at(pod->ns(), of_pod.service_account_name()));
+      client_.get(client::resources::kServiceAccounts.at(pod->ns(), pod_spec.service_account_name()));
   SKIFF_CO_TRY(const ObjectPtr account, co_await std::move(reading_account));
-  auto reading_node = client_.get(client::resources::kNodes.at("", of_pod.node_name()));
+  auto reading_node = client_.get(client::resources::kNodes.at("", pod_spec.node_name()));
   SKIFF_CO_TRY(const ObjectPtr node, co_await std::move(reading_node));
   auto generate = [type = source.key_type()] { return pki::make_stub_request(type); };
   SKIFF_CO_TRY(pki::StubRequest stub, co_await env_.blocking->run(std::move(generate)));
@@ -149,9 +149,9 @@ Task<Result<void>> PodCertificates::poll(std::string ns, Credential* credential)
   }
   if (!api::has_true_condition(status, "Issued")) {
     const auto answer = status.conditions()[0];
-    credential->refusal =
+    credential->denial =
         invalid(subject + ": " + answer.type() + ", " + answer.reason() + ": " + answer.message());
-    co_return *credential->refusal;
+    co_return *credential->denial;
   }
   SKIFF_CO_TRY(credential->renew_at, parse_time(status.begin_refresh_at()));
   // A node whose clock is ahead must not request certificates without pause.

@@ -13,7 +13,7 @@ namespace skiff::kubelet {
 
 // Returns the certificates of the bundles that `source` selects, as PEM without duplicates. Fails
 // with not_found if a bundle is required and there is none. `source` is a part of `pod`, which is
-// then told of changes through `objects`.
+// then notified of changes through `objects`.
 Task<Result<std::string>> read_trust_bundles(ObjectCache* objects, PodPtr pod,
                                              corev1::ClusterTrustBundleProjection source);
 
@@ -42,7 +42,7 @@ class PodCertificates {
     std::optional<pki::KeyPair> issued;
     WallTime renew_at;
     std::optional<Request> request;
-    std::optional<Error> refusal;  // the signer's answer to `request`
+    std::optional<Error> denial;  // the signer's answer to `request`
     TimePoint next_check = TimePoint::max();
   };
 

@@ -36,7 +36,7 @@ constexpr std::size_t kMaxEnvFile = 1 << 20;
 constexpr std::size_t kMaxProjectedBytes = 64U << 20U;
 constexpr std::size_t kFileOverhead = 1024;
 
-// The files of a pod are removed only after everything mounted below is gone.
+// Unmounts the volumes in a pod's directory, and removes it unless a mount remains.
 Result<void> remove_tree(const std::string& path) {
   // Our mounts are at volumes/TYPE/NAME. CSI mounts are deeper, and their drivers unmount them.
   for (const std::string& point : mounts_at(path + "/volumes")) {
@@ -51,7 +51,7 @@ Result<void> remove_tree(const std::string& path) {
   return sys::remove_tree(path);
 }
 
-// Layers, lowest first, as one read-only directory.
+// Mounts the layers, lowest first, as one read-only directory.
 Result<void> mount_layers(const std::string& path, const std::vector<std::string>& layers) {
   SKIFF_CHECK(make_directory(path, 0755, -1));
   if (is_mounted(path)) return {};
@@ -86,8 +86,8 @@ int default_mode_of(corev1::Volume volume) {
   return volume.has_secret() ? mode(volume.secret()) : mode(volume.downward_api());
 }
 
-// If the spec sets a user or group, only they can read the token.
-VolumeFile token_file(corev1::Pod pod, const std::string& token, int mode) {
+// If the spec sets a user or group, only they can read the file.
+VolumeFile credential_file(corev1::Pod pod, const std::string& text, int mode) {
   const auto spec = pod.spec();
   const auto context = spec.security_context();
   const std::int64_t pod_user = context.has_run_as_user() ? context.run_as_user() : -1;
@@ -99,7 +99,7 @@ VolumeFile token_file(corev1::Pod pod, const std::string& token, int mode) {
     }
   }
   const std::int64_t owner = users.size() == 1 ? *users.begin() : -1;
-  return {token, owner >= 0 || context.has_fs_group() ? 0600 : mode, owner};
+  return {text, owner >= 0 || context.has_fs_group() ? 0600 : mode, owner};
 }
 
 Duration wall_offset(const Clock& clock) {
@@ -153,10 +153,10 @@ VolumeManager::VolumeManager(Env env, client::Client& client, ObjectCache& objec
       root_(std::move(root)),
       memory_(memory.empty() ? root_ : std::move(memory)) {}
 
-const VolumeManager::ClaimPath* VolumeManager::find_claim(const std::string& uid,
+const VolumeManager::VolumePath* VolumeManager::find_volume_path(const std::string& uid,
                                                           const std::string& volume) const {
-  const auto pod_paths = claim_paths_.find(uid);
-  if (pod_paths == claim_paths_.end()) return nullptr;
+  const auto pod_paths = volume_paths_.find(uid);
+  if (pod_paths == volume_paths_.end()) return nullptr;
   const auto it = pod_paths->second.find(volume);
   return it == pod_paths->second.end() ? nullptr : &it->second;
 }
@@ -165,7 +165,7 @@ std::string VolumeManager::path_of(corev1::Pod pod, corev1::Volume volume) const
   const VolumeType type = volume_type(volume);
   if (type == VolumeType::host_path) return volume.host_path().path();
   if (type == VolumeType::claim || type == VolumeType::csi || type == VolumeType::unsupported) {
-    const ClaimPath* claim = find_claim(pod.uid(), volume.name());
+    const VolumePath* claim = find_volume_path(pod.uid(), volume.name());
     return claim != nullptr ? claim->path : "";
   }
   if (const auto pod_paths = image_paths_.find(pod.uid()); pod_paths != image_paths_.end()) {
@@ -202,21 +202,21 @@ std::size_t VolumeManager::count_set_up(const std::string& uid) const {
 
 Task<Result<void>> VolumeManager::prepare_mounts(PodPtr pod, runtime::ContainerConfig* container) {
   std::set<std::string> volumes;
-  std::vector<ClaimPath> claims;
+  std::vector<VolumePath> claims;
   std::vector<corev1::HostPathVolumeSource> host_paths;
   for (const corev1::Volume volume : pod->spec().volumes()) {
     const std::string path = path_of(*pod, volume);
     if (is_from_api(volume_type(volume))) volumes.insert(path);
     if (std::ranges::count(container->mounts, path, &runtime::Mount::host_path) == 0) continue;
     if (volume.has_host_path()) host_paths.push_back(volume.host_path());
-    if (const ClaimPath* claim = find_claim(pod->uid(), volume.name())) {
+    if (const VolumePath* claim = find_volume_path(pod->uid(), volume.name())) {
       if (claim->requirement != Requirement::none) claims.push_back(*claim);
     }
   }
   // `pod` keeps the views valid.
   auto prepare = [pod, volumes, claims, host_paths, mounts = container->mounts,
                   rootfs = container->rootfs]() -> Result<std::vector<runtime::Mount>> {
-    for (const auto source : host_paths) SKIFF_CHECK(check_host_path(source));
+    for (const auto source : host_paths) SKIFF_CHECK(ensure_host_path(source));
     for (const auto& [path, requirement] : claims) {
       const std::string failure = "failed to open the volume " + path;
       if (::access(path.c_str(), F_OK) != 0) return errno_error(errno, failure);
@@ -250,7 +250,8 @@ Task<Result<void>> VolumeManager::set_up_one(PodPtr pod, corev1::Volume volume,
   }
   if (type == VolumeType::host_path) {
     const auto source = volume.host_path();
-    auto check = [pod, source] { return check_host_path(source); };  // `pod` keeps the view valid
+    // `pod` keeps the view valid.
+    auto check = [pod, source] { return ensure_host_path(source); };
     auto checking =
         isolated("hostPath " + source.type().str() + " " + source.path(), std::move(check));
     co_return co_await std::move(checking);
@@ -258,7 +259,7 @@ Task<Result<void>> VolumeManager::set_up_one(PodPtr pod, corev1::Volume volume,
   if (type == VolumeType::csi) {
     if (csi_ == nullptr) co_return invalid("CSI is not available on this node");
     SKIFF_CO_TRY(std::string target, co_await csi_->publish_inline(pod, volume));
-    claim_paths_[pod->uid()][volume.name()].path = std::move(target);
+    volume_paths_[pod->uid()][volume.name()].path = std::move(target);
     co_return Result<void>();
   }
   if (type != VolumeType::nfs) co_return unsupported_source(volume);
@@ -354,7 +355,7 @@ Task<Result<void>> VolumeManager::add_projection(PodPtr pod, corev1::Volume volu
   if (source.has_cluster_trust_bundle() && api::feature_enabled("ClusterTrustBundleProjection")) {
     const auto bundle = source.cluster_trust_bundle();
     SKIFF_CO_TRY(const std::string pem, co_await read_trust_bundles(&objects_, pod, bundle));
-    co_return content->add(bundle.path(), token_file(*pod, pem, content->default_mode));
+    co_return content->add(bundle.path(), credential_file(*pod, pem, content->default_mode));
   }
   const std::string field = source_field_name(source);
   if (field.empty()) co_return Result<void>();
@@ -455,7 +456,7 @@ Task<Result<void>> VolumeManager::add_token(PodPtr pod,
     }
     tokens_[pod->uid()][key] = token;
   }
-  co_return content->add(path, token_file(*pod, token.token, content->default_mode));
+  co_return content->add(path, credential_file(*pod, token.token, content->default_mode));
 }
 
 Task<Result<void>> VolumeManager::add_certificate(PodPtr pod, corev1::Volume volume,
@@ -465,7 +466,7 @@ Task<Result<void>> VolumeManager::add_certificate(PodPtr pod, corev1::Volume vol
   SKIFF_CO_TRY(const pki::KeyPair pair, co_await std::move(getting));
   const auto add = [&](const std::string& path, const std::string& text) {
     return path.empty() ? Result<void>()
-                        : content->add(path, token_file(*pod, text, content->default_mode));
+                        : content->add(path, credential_file(*pod, text, content->default_mode));
   };
   SKIFF_CO_CHECK(add(source.credential_bundle_path(), pair.key_pem + pair.certificate_pem));
   SKIFF_CO_CHECK(add(source.key_path(), pair.key_pem));
@@ -482,7 +483,7 @@ Task<Result<void>> VolumeManager::set_up_nfs(PodPtr pod, std::string volume, Nfs
   auto mount = [share, path] { return mount_nfs(share, path); };
   auto mounting = isolated(pod->uid() + " nfs " + volume, std::move(mount));
   SKIFF_CO_CHECK(co_await std::move(mounting));
-  claim_paths_[pod->uid()][volume].path = path;
+  volume_paths_[pod->uid()][volume].path = path;
   co_return Result<void>();
 }
 
@@ -492,7 +493,7 @@ Task<Result<void>> VolumeManager::mount_image(PodPtr pod, std::string volume, st
     image_paths_[pod->uid()][volume] = layers.front();
     co_return Result<void>();
   }
-  // By the image's id as well: a container that starts later may get a newer image.
+  // The path includes the image's ID, because a container that starts later may get a newer image.
   const std::string path =
       pod_directory(pod->uid()) + "/volumes/image/" + volume + "." + image.substr(image.size() / 2);
   image_paths_[pod->uid()][volume] = path;
@@ -530,7 +531,7 @@ void VolumeManager::forget(const std::string& uid) {
   tokens_.erase(uid);
   certificates_.forget(uid);
   image_paths_.erase(uid);
-  claim_paths_.erase(uid);
+  volume_paths_.erase(uid);
   set_up_counts_.erase(uid);
   in_memory_.erase(uid);
   std::erase_if(exclusive_claims_, [&](const auto& entry) { return entry.second == uid; });

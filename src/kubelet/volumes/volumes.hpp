@@ -3,9 +3,9 @@
 // MEMORY/pods/UID/volumes, a directory on a tmpfs. (Not a tmpfs of its own per volume: a mount
 // would not be seen by a server that is restarted in another mount namespace.)
 //
-// configMap, secret, downwardAPI and projected volumes are written atomically (a new timestamped
-// directory, then one rename of the ..data link), so that a container sees all of a change or
-// nothing of it, and updated live.
+// configMap, secret, downwardAPI and projected volumes are written atomically (a new directory,
+// then one rename of the ..data link), so that a container sees all of a change or nothing of it,
+// and updated live.
 //
 // Any other volume can be on a file system that does not respond. An operation on it fails with
 // timeout after kVolumeCallTimeout and continues in the background; a retry gets its result.
@@ -67,12 +67,12 @@ class VolumeManager {
   // Makes or refreshes every volume of the pod; idempotent. A volume that fails does not keep the
   // others from being refreshed. Returns the first error, worded for a FailedMount event.
   Task<Result<void>> set_up(PodPtr pod, EnvironmentSources sources);
-  // Unmounts and removes all that set_up made. Success when nothing is there.
+  // Unmounts the pod's volumes and removes its directory. Succeeds if there is none.
   Task<Result<void>> tear_down(std::string uid);
-  // Pods that have something on disk.
+  // The UIDs of the pods that have a directory.
   Task<std::vector<std::string>> pods_on_disk();
 
-  // Makes an image's files the content of an image volume (KEP-4639), read-only: for containers
+  // Mounts an image read-only as an image volume (KEP-4639), for containers
   // that start from now on.
   Task<Result<void>> mount_image(PodPtr pod, std::string volume, std::string image,
                                  std::vector<std::string> layers);
@@ -117,7 +117,7 @@ class VolumeManager {
  private:
   // What must hold for the path of a volume when a container starts.
   enum class Requirement : std::uint8_t { none, exists, is_mount_point };
-  struct ClaimPath {
+  struct VolumePath {
     std::string path;
     Requirement requirement = Requirement::exists;
   };
@@ -128,8 +128,8 @@ class VolumeManager {
     int failures = 0;         // consecutive failed renewals
   };
 
-  // Null for other volumes, and for one that has not been set up.
-  const ClaimPath* find_claim(const std::string& uid, const std::string& volume) const;
+  // The path of a PVC, CSI or NFS volume. Null for other volumes, and before the set-up.
+  const VolumePath* find_volume_path(const std::string& uid, const std::string& volume) const;
   // Empty for a PVC or CSI volume that has not been set up since the kubelet started.
   std::string path_of(corev1::Pod pod, corev1::Volume volume) const;
   // Sets up the PersistentVolume that the volume's claim is bound to (persistent_volumes.cpp).
@@ -137,8 +137,8 @@ class VolumeManager {
   // The same for a PersistentVolume of the type `local` or `hostPath`.
   Task<Result<void>> set_up_host_volume(PodPtr pod, std::string name,
                                         Ptr<corev1::PersistentVolume> volume);
-  // Returns the directory that has the files of a volume of the type `local`.
-  Task<Result<std::string>> open_local(PodPtr pod, Ptr<corev1::PersistentVolume> volume);
+  // Mounts a volume of the type `local`, formatting an empty disk first. Returns its directory.
+  Task<Result<std::string>> set_up_local(PodPtr pod, Ptr<corev1::PersistentVolume> volume);
   Task<Result<DiskUsage>> measure(std::string uid, std::string path);
   Task<void> measure_into(std::string uid, std::string path, DiskUsage* out);
   // Runs `function` on a thread of its own. Calls that change a pod's directory have a `key` that
@@ -194,8 +194,8 @@ class VolumeManager {
   std::map<std::string, std::map<std::string, Token>> tokens_;  // by pod UID, then by request
   // pod uid -> image volume -> directory
   std::map<std::string, std::map<std::string, std::string>> image_paths_;
-  // pod uid -> volume -> host path, for PVC and network volumes
-  std::map<std::string, std::map<std::string, ClaimPath>> claim_paths_;
+  // pod uid -> volume -> host path, for PVC, CSI and NFS volumes
+  std::map<std::string, std::map<std::string, VolumePath>> volume_paths_;
   IsolatedCalls calls_{env_, kVolumeResultRetention};
 };
 

@@ -21,7 +21,7 @@ class FakeRuntime : public runtime::Runtime {
   std::map<std::string, runtime::ContainerStatus> containers;
   std::function<void(const runtime::ContainerStatus&)> on_start;  // may be empty
   int exec_exit_code = 0;
-  Duration stop_takes{};
+  Duration stop_duration{};
   std::vector<Duration> grace_periods;  // of each "stop" in the history
 
   // The newest container of that name.
@@ -106,12 +106,12 @@ class FakeRuntime : public runtime::Runtime {
       co_return Result<void>();
     history.push_back("stop " + it->second.config.name);
     grace_periods.push_back(grace);
-    co_await env_.clock->sleep_for(std::min(stop_takes, grace));
+    co_await env_.clock->sleep_for(std::min(stop_duration, grace));
     it = containers.find(id);
     if (it == containers.end() || it->second.state != runtime::ContainerState::running)
       co_return Result<void>();
     it->second.state = runtime::ContainerState::exited;
-    it->second.exit_code = stop_takes > grace || grace == Duration(0) ? 137 : 0;
+    it->second.exit_code = stop_duration > grace || grace == Duration(0) ? 137 : 0;
     it->second.finished_at = env_.clock->wall();
     co_return Result<void>();
   }

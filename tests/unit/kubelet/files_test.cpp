@@ -92,7 +92,7 @@ TEST_CASE("ConfigMap and Secret volumes are updated atomically") {
               .has_value());
   CHECK(fs::read_symlink(d.path / "v/..data") == first);
 
-  // Another value of the same length, a file less, a file more.
+  // Another value of the same length, one file removed, one added.
   REQUIRE(
       write_atomically(root, VolumeFiles{{"a", {"9", 0644}}, {"c", {"", 0644}}}, -1).has_value());
   CHECK(fs::read_symlink(d.path / "v/..data") != first);
@@ -158,7 +158,7 @@ TEST_CASE("following a log until its container exits") {
     CHECK(r.text == "one\n");
     write(log, "2026-01-01T00:00:02Z stdout F tw", true);
     r.loop.run(2s);
-    CHECK(r.text == "one\n");  // no half lines
+    CHECK(r.text == "one\n");  // no partial lines
     write(log, "o\n", true);
     fs::rename(log, d.path / "0.log.20260101-000000");
     write(log, "2026-01-01T00:00:03Z stdout F three\n");

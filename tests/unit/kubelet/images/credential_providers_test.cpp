@@ -43,7 +43,7 @@ providers:
   env: [{name: WORD, value: open}]
 )";
 
-// Counts its calls; the user's name is what it was given.
+// Counts its calls; the user name echoes its input.
 constexpr const char* kPlugin = R"sh(#!/bin/sh
 cd "$(dirname "$0")"
 printf . >> calls

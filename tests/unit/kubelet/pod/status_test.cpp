@@ -155,7 +155,7 @@ TEST_CASE("container states in the pod status") {
     CHECK(s["lastState"]["terminated"]["exitCode"].as_int() == 1);
     CHECK(s["lastState"]["terminated"]["message"].as_string() == "out of luck");
     CHECK(s["restartCount"].as_int() == 3);
-    in.ended = true;  // then it is how it ended that counts
+    in.ended = true;  // the state is then terminated
     CHECK(of(in)["state"].has("terminated"));
   }
   SECTION("running after it failed") {
@@ -184,7 +184,7 @@ TEST_CASE("a condition keeps the time of its last transition") {
     const bool kept = c["type"].as_string() == "Ready";
     CHECK(c["lastTransitionTime"].as_string() ==
           (kept ? "2026-01-01T00:00:01Z" : "2026-01-02T03:04:05Z"));
-    // A patch has to take away a reason that no longer holds.
+    // A patch must remove a reason that no longer holds.
     if (c["type"].as_string() == "Initialized") CHECK((c.has("reason") && c["reason"].is_null()));
   }
 }
@@ -247,7 +247,7 @@ TEST_CASE("statuses are batched, and rewritten after external changes") {
   CHECK(find("p")->status().phase() == "Running");
 
   writer.set(find("p"), wanted);
-  writer.set(before, wanted);  // an old view of the pod: the write is on its way to us
+  writer.set(before, wanted);  // the cache does not show the write yet
   loop.run(1s);
   CHECK(api.batches == 1);
 

@@ -46,7 +46,7 @@ TEST_CASE("a container that exits while it is started reports its termination me
     CAPTURE(code);
     Node node("{restartPolicy: Never, containers: [{name: a, terminationMessagePath: /said, " +
               kDemo + "}], initContainers: [{name: s, restartPolicy: Always, " + kDemo + "}]}");
-    node.runtime.stop_takes = 5s;  // the sidecar delays the final status
+    node.runtime.stop_duration = 5s;  // the sidecar delays the final status
     node.runtime.on_start = [&](const runtime::ContainerStatus& container) {
       if (container.config.name != "a") return;
       for (const auto& mount : container.config.mounts) {

@@ -72,7 +72,7 @@ TEST_CASE("volumes are refreshed for hours in every unhealthy pod state") {
     NodeWithVolumes node(fields);
     if (state == "deleted source") REQUIRE(node.api.remove_now(kOther).has_value());
     if (state == "terminating") {
-      node.runtime.stop_takes = 24h;
+      node.runtime.stop_duration = 24h;
       REQUIRE(node.api.remove_now(kPod).has_value());
     }
     for (int minute = 0; minute < 180; ++minute) {

@@ -179,7 +179,7 @@ TEST_CASE("a deleted pod stops its containers, then its sidecars in reverse, the
   node.start();
   CHECK(node.runtime.running() == 3);
   node.runtime.history.clear();
-  node.runtime.stop_takes = 1s;
+  node.runtime.stop_duration = 1s;
   REQUIRE(node.api.remove_now(kPod).has_value());
   node.loop.run(10ms);
   CHECK(node.api.find(kPod) != nullptr);
@@ -198,7 +198,7 @@ TEST_CASE("a deleted pod with finalizers keeps its terminal phase") {
   held.member("metadata").set("finalizers", yaml("[example.com/hold]"));
   REQUIRE(node.api.update_now(kPod, held).has_value());
   node.start();
-  node.runtime.stop_takes = 1min;  // it ignores the signal
+  node.runtime.stop_duration = 1min;  // it ignores the signal
   REQUIRE(node.api.remove_now(kPod).has_value());
   node.loop.run(2min);
   CHECK(node.ended);
@@ -218,7 +218,7 @@ TEST_CASE("a deleted pod with finalizers keeps its terminal phase") {
 TEST_CASE("a second deletion may shorten the grace period") {
   Node node("{containers: [{name: a, " + kDemo + "}]}");
   node.start();
-  node.runtime.stop_takes = 1h;
+  node.runtime.stop_duration = 1h;
   REQUIRE(node.api.remove_now(kPod).has_value());
   node.loop.run(2s);
   CHECK(node.runtime.running() == 1);

@@ -88,7 +88,7 @@ struct Fixture {
   }();
   KubeletAuth access{loop.env, api, options};
 
-  // "in", or why not.
+  // Returns "in" if the request is allowed, else the cause.
   std::string authorize(const std::string& path, const std::string& token,
                         const std::string& certificate = "",
                         http::Method method = http::Method::get) {

@@ -124,7 +124,7 @@ TEST_CASE("command output precedes the exit status") {
   Process::write(s.process->err[1], "err");
   Process::write(s.process->out[1], "last");
   s.process->end(3);
-  // A child that it left holds the pipes: they are not waited for.
+  // The session does not wait for pipes that a child process keeps open.
   s.settle(1s);
   CHECK(s.tasks.size() == 0);
   CHECK(s.client->heard.starts_with("1:out "));

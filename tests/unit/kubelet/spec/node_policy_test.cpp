@@ -12,7 +12,7 @@ constexpr const char* kPlainContainer = "containers: [{name: a, image: 'demo:1'}
 TEST_CASE("node policy: names that would leave their directory") {
   const auto accepts = [](const std::string& metadata, const std::string& spec) {
     const Value pod = builders::yaml("{metadata: {" + metadata + "}, spec: {" + spec + "}}");
-    return has_file_names(corev1::Pod(pod));
+    return has_safe_file_names(corev1::Pod(pod));
   };
   const std::string good = "name: a, namespace: b, uid: c";
   CHECK(accepts(good, kPlainContainer));
