@@ -32,9 +32,9 @@ enum class Type : std::uint16_t {
   list = 6,
   remove = 7,     // container: forget it; it must have ended
   reopen = 8,     // container
-  attach = 9,     // container; stdout and stderr write ends; the response brings stdin
-  dial = 10,      // port; the response brings a socket
-  shutdown = 11,  // kills what runs and ends the shim
+  attach = 9,     // container; stdout and stderr write ends; the response has stdin
+  dial = 10,      // port; the response has a socket
+  shutdown = 11,  // kills all containers and ends the shim
   // From the shim.
   ok = 64,
   failed = 65,  // message, exit_code

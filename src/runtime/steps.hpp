@@ -1,5 +1,5 @@
-// A launch plan is a list of steps, each a small record that is read in place: the shim carries it
-// out between fork and exec without allocating.
+// A launch plan is a list of steps, each a small record that is read in place. The shim carries it
+// out between fork and exec.
 //
 //   step  := kind:u16 length:u32 payload
 //   payload := fields in the kind's order; number := u64, text := length:u32 bytes NUL
@@ -76,7 +76,7 @@ enum BindFlags : std::uint64_t {
   bind_noexec = 1024,
 };
 
-// Files of /proc that only report, and that tools such as LXCFS replace with a volume.
+// Read-only files of /proc that tools such as LXCFS replace with a volume.
 inline constexpr std::string_view replaceable_proc_files[] = {
     "/proc/cpuinfo", "/proc/diskstats",
     "/proc/loadavg", "/proc/meminfo",
@@ -164,7 +164,7 @@ class StepFields {
   bool ok_ = true;
 };
 
-// Walks a plan. next() is false at the end, and at damage (then damaged() is true).
+// Walks a plan. next() is false at the end, and at a truncated step (then damaged() is true).
 class StepReader {
  public:
   explicit StepReader(std::string_view plan) noexcept : rest_(plan) {}

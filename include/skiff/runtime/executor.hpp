@@ -48,7 +48,7 @@ struct LaunchContext {
   std::vector<std::pair<std::string, std::string>> cgroup_mounts;
   // Bind mount sources that must still be free of symlinks.
   std::vector<std::string> canonical_sources;
-  // bind-mount the node's devices, since this user namespace forbids mknod.
+  // Bind-mount the node's devices, since this user namespace forbids mknod.
   bool bind_mount_devices = false;
   bool single_uid = false;  // only UID and GID 0 are mapped
 };

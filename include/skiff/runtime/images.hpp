@@ -196,7 +196,7 @@ struct LayerDigests {
 // Fetches a compressed layer from peer nodes, before the registry is tried. The response starts at
 // `offset`, or at the beginning if its status is 200. `image` is the name without a tag. The data
 // is verified like data from a registry.
-using PeerImageMirror = std::function<Task<Result<std::unique_ptr<http::ResponseStream>>>(
+using PeerLayerFetcher = std::function<Task<Result<std::unique_ptr<http::ResponseStream>>>(
     std::string image, LayerDigests layer, std::uint64_t offset)>;
 
 // Progress of a pull, in compressed bytes of the missing layers. `total` is 0 until the manifest
@@ -260,7 +260,7 @@ class ImageStore final : public ImageService {
                            LayerCheck check = LayerCheck::metadata) override;
   std::vector<PullProgress> pulls() const;
 
-  void set_peers(PeerImageMirror peers);
+  void set_peers(PeerLayerFetcher peers);
   // Opens a compressed layer to serve to a peer that pulls `image`, a name without a tag. The
   // caller must close the descriptor. Fails with not_found, also for a private layer of another
   // repository.

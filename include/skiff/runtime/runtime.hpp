@@ -7,9 +7,10 @@
 // bundle (runtime-spec 1.0 config.json) that an OciExecutor turns into a process.
 //
 // STATE_DIR/                      volatile: invalid after a reboot
-//   sandboxes/ID/                 sandbox.json, shim.sock, resolv.conf, hostname, hosts, shm/
+//   sandboxes/ID/                 sandbox.json, shim.plan, shim.sock, shm/
 //   sandboxes/ID/containers/CID/  container.json, config.json (the bundle), rootfs/, start, exit
 // NETNS_DIR/cni-UUID              the pod's network namespace, pinned by a bind mount
+// DATA_DIR/sandboxes/ID/          resolv.conf, hostname, hosts
 // DATA_DIR/containers/CID/        the container's writable layer: upper/ and work/
 //
 // Use only on the event loop; file and cgroup work runs in env.blocking. Calls for different
@@ -88,7 +89,7 @@ enum class Propagation : std::uint8_t { none, host_to_container, bidirectional }
 struct Mount {
   std::string container_path;
   std::string host_path;
-  std::string sub_path;  // below host_path, which it must not escape; created (0750) if missing
+  std::string sub_path;  // below host_path, which it must not escape; created if missing
   bool read_only = false;
   bool recursive_read_only = false;
   bool no_exec = false;
@@ -281,7 +282,7 @@ struct RuntimeOptions {
   std::string data_dir;   // DATA_DIR/runtime
   std::string netns_dir;  // instances may share it; "": STATE_DIR/netns
   // argv of the shim up to and excluding its own arguments, e.g. {"skiff", "shim"}. The program is
-  // always the running executable.
+  // the running executable, or the shim program that it embeds.
   std::vector<std::string> shim_command = {"skiff", "shim"};
   // "/name" is relative to each hierarchy's root, and "name" to skiff's cgroup. "" selects "/skiff"
   // if a service manager owns the current cgroup and "skiff" otherwise, with a per-instance suffix

@@ -1,9 +1,9 @@
-// The shim: one small process per pod, the same executable started as `skiff shim DIR`.
+// The shim: one small process per pod, started as `skiff shim DIR`.
 //
 // It holds the pod's namespaces, is the parent of the pod's containers, owns their stdio and exit
 // codes, and writes their logs in the CRI format (TIMESTAMP stdout F line; lines over 16 KiB are
-// split into P parts), rotating them by size. It lives in a session and a cgroup of its own, so
-// ending skiff does not touch it. skiff speaks to it over DIR/shim.sock (src/runtime/protocol.hpp).
+// split into P parts), rotating them by size. It lives in a session and a cgroup of its own, so it
+// outlives skiff, which controls it through DIR/shim.sock (src/runtime/protocol.hpp).
 #pragma once
 
 namespace skiff::runtime {

@@ -1,5 +1,5 @@
 // The state directory shares a small tmpfs with the host, and holds files whose size the author of
-// a pod chooses: volumes with Secrets, and environments. No pod may leave the others without room.
+// a pod chooses: volumes with Secrets, and environments. No pod may exhaust that space.
 #pragma once
 
 #include <cstdint>

@@ -101,22 +101,22 @@ StateUsage RuntimeImpl::state_usage(const SandboxConfig& pod) const {
 
 ContainerContext RuntimeImpl::container_context(const SandboxRecord& sandbox,
                                                 const ContainerRecord& c) const {
-  ContainerContext start;
-  start.layout = layout_;
-  start.sandbox = sandbox.status.config;
-  start.sandbox_id = sandbox.status.id;
-  start.shim_pid = sandbox.status.shim_pid;
-  start.pause_pid = sandbox.pause_pid;
-  start.config = c.status.config;
-  start.id = c.status.id;
-  start.created_at = c.status.created_at;
-  start.overlay = c.overlay;
-  start.seccomp_root = options_.seccomp_profile_root;
+  ContainerContext context;
+  context.layout = layout_;
+  context.sandbox = sandbox.status.config;
+  context.sandbox_id = sandbox.status.id;
+  context.shim_pid = sandbox.status.shim_pid;
+  context.pause_pid = sandbox.pause_pid;
+  context.config = c.status.config;
+  context.id = c.status.id;
+  context.created_at = c.status.created_at;
+  context.overlay = c.overlay;
+  context.seccomp_root = options_.seccomp_profile_root;
   const auto target = containers_.find(c.status.config.target_container_id);
-  if (target != containers_.end()) start.target_pid = target->second->status.pid;
-  start.cgroups = cgroups_.get();
-  start.executor = executor_.get();
-  return start;
+  if (target != containers_.end()) context.target_pid = target->second->status.pid;
+  context.cgroups = cgroups_.get();
+  context.executor = executor_.get();
+  return context;
 }
 
 Task<Result<std::string>> RuntimeImpl::create_container(std::string sandbox_id,
@@ -168,10 +168,10 @@ Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_i
   c->status.log_path = absolute_log_path(sandbox->status.config, config);
   c->status.config = std::move(config);
   c->overlay = overlay_;
-  ContainerContext start = container_context(*sandbox, *c);
-  start.state_usage = state_usage(sandbox->status.config);
-  auto work = [start = std::move(start), paths = std::move(paths)] {
-    return prepare_container(start, paths);
+  ContainerContext context = container_context(*sandbox, *c);
+  context.state_usage = state_usage(sandbox->status.config);
+  auto work = [context = std::move(context), paths = std::move(paths)] {
+    return prepare_container(context, paths);
   };
   auto preparing =
       isolated_.run("prepare " + c->status.id, IsolatedCalls::kNoLimit, std::move(work));
@@ -204,13 +204,13 @@ Task<Result<void>> RuntimeImpl::do_start_container(std::string id) {
   SandboxPtr sandbox = *found_sandbox;
   auto shim = sandbox->shim;
   if (!shim) co_return Error{Code::unavailable, "the pod's sandbox is not ready"};
-  ContainerContext start = container_context(*sandbox, *c);
+  ContainerContext context = container_context(*sandbox, *c);
   if (!c->plan) {
-    auto work = [start] { return load_plan(start); };
+    auto work = [context] { return load_plan(context); };
     SKIFF_CO_TRY(c->plan, co_await env_.blocking->run(work));
   }
   auto request = shim->next_request();
-  std::string frame = start_frame(request, start, *c->plan);
+  std::string frame = start_frame(request, context, *c->plan);
   c->plan.reset();
   auto response = co_await shim->call(request, std::move(frame));
   if (!response) {

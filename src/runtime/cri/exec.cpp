@@ -1,4 +1,4 @@
-// Runs processes in containers (exec).
+// Exec, attach, and connections to a pod's ports.
 #include <fcntl.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
@@ -150,8 +150,8 @@ Task<Result<RuntimeImpl::ExecProcess>> RuntimeImpl::start_exec(ContainerPtr c,
     co_return Error{Code::conflict, "container \"" + c->status.id + "\" is not running"};
   }
   const bool tty = (flags & protocol::flag_tty) != 0;
-  auto work = [start = container_context(*sandbox, *c), command, tty] {
-    return exec_plan(start, command, tty);
+  auto work = [context = container_context(*sandbox, *c), command, tty] {
+    return exec_plan(context, command, tty);
   };
   SKIFF_CO_TRY(LaunchPlan plan, co_await env_.blocking->run(work));
   ExecProcess started;

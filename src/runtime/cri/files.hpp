@@ -65,7 +65,8 @@ Result<void> remove_all(const std::string& path);
 
 sys::CgroupLimits cgroup_limits(const Resources& r);
 
-// Sandbox creation: files, cgroups, shm, and the shim, which creates the namespaces.
+// The inputs for creating a sandbox: its files, cgroups, shm, and the shim, which creates the
+// namespaces.
 struct SandboxContext {
   Layout layout;
   SandboxConfig config;
@@ -74,8 +75,8 @@ struct SandboxContext {
   std::vector<std::string> shim_command;
   sys::Cgroups* cgroups = nullptr;
 };
-Result<void> start_sandbox(const SandboxContext& start);
-// Undoes what lives outside the sandbox's directory once the shim is gone: kills what is left in
+Result<void> start_sandbox(const SandboxContext& context);
+// Releases the sandbox's resources after its shim has exited: kills what is left in
 // the containers' cgroups, unpins the namespace, unmounts shm, and removes the writable layers and
 // the shared files. Idempotent.
 Result<void> release_sandbox(const Layout& layout, const SandboxConfig& config,
@@ -95,7 +96,7 @@ struct HostPaths {
 Result<HostPaths> resolve_host_paths(const std::vector<Mount>& mounts,
                                      const std::vector<Device>& devices, bool privileged);
 
-// A container's bundle, writable layer and cgroup.
+// The inputs for creating a container's bundle, writable layer and cgroup.
 struct ContainerContext {
   Layout layout;
   SandboxConfig sandbox;
@@ -118,10 +119,10 @@ struct PreparedContainer {
   std::int64_t user = 0, group = 0;
   std::vector<std::int64_t> groups;
 };
-Result<PreparedContainer> prepare_container(const ContainerContext& start, const HostPaths& paths);
+Result<PreparedContainer> prepare_container(const ContainerContext& context, const HostPaths& paths);
 // Rebuilds the plan from the bundle, after a restart between create and start.
-Result<LaunchPlan> load_plan(const ContainerContext& start);
-Result<LaunchPlan> exec_plan(const ContainerContext& start, const std::vector<std::string>& command,
+Result<LaunchPlan> load_plan(const ContainerContext& context);
+Result<LaunchPlan> exec_plan(const ContainerContext& context, const std::vector<std::string>& command,
                              bool tty);
 // Idempotent.
 Result<void> remove_container_files(const Layout& layout, const SandboxConfig& sandbox,

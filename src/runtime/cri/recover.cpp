@@ -55,7 +55,7 @@ std::vector<std::string> names_in(const std::string& path) {
   return names;
 }
 
-Result<RecoveredState> scan_state(const Layout& layout) {
+Result<RecoveredState> open_state_directory(const Layout& layout) {
   SKIFF_CHECK(make_directories(layout.sandboxes(), 0711));
   // Other local users must neither read the pods' Secrets, nor run the setuid programs that
   // containers create (CVE-2021-41103). Older versions left these directories open.
@@ -88,7 +88,7 @@ Result<RecoveredState> scan_state(const Layout& layout) {
   return found;
 }
 
-std::string choose_netns_directory(const std::string& wanted, const std::string& fallback) {
+std::string prepare_netns_directory(const std::string& wanted, const std::string& fallback) {
   if (wanted.empty()) return fallback;
   const Result<void> shared = share_netns_directory(wanted);
   if (shared) return wanted;
@@ -162,7 +162,7 @@ void sweep_files(const Layout& layout, const std::set<std::string>& sandboxes,
 
 }  // namespace
 
-void RuntimeImpl::load_container(SandboxPtr sandbox, const std::string& id) {
+void RuntimeImpl::load_exit_status(SandboxPtr sandbox, const std::string& id) {
   std::string dir = layout_.container(sandbox->status.id, id);
   auto it = containers_.find(id);
   if (it == containers_.end()) return;
@@ -223,7 +223,7 @@ Task<Result<void>> RuntimeImpl::resync_sandbox(SandboxPtr sandbox) {
     const auto c = containers_.find(id);
     if (running.contains(id) || c == containers_.end()) continue;
     if (c->second->status.state != ContainerState::running) continue;
-    load_container(sandbox, id);
+    load_exit_status(sandbox, id);
     finish_exit(sandbox, c->second);
   }
   co_return Result<void>();
@@ -253,7 +253,7 @@ Task<void> RuntimeImpl::adopt(SandboxPtr sandbox, TimePoint deadline) {
   if (connected) sandbox->status.state = SandboxState::ready;
   for (const auto& cid : containers_of(id)) {
     const auto& c = containers_[cid];
-    if (c->status.state != ContainerState::running) load_container(sandbox, cid);
+    if (c->status.state != ContainerState::running) load_exit_status(sandbox, cid);
   }
   if (connected) co_return;
   log::warn("runtime", "failed to reconnect to shim; stopping the pod",
@@ -294,10 +294,10 @@ Task<void> RuntimeImpl::remove_incomplete(std::string id) {
 
 Task<Result<void>> RuntimeImpl::recover() {
   auto share = [wanted = options_.netns_dir, fallback = layout_.netns_dir] {
-    return choose_netns_directory(wanted, fallback);
+    return prepare_netns_directory(wanted, fallback);
   };
   layout_.netns_dir = co_await env_.blocking->run(share);
-  auto inspect = [layout = layout_] { return scan_state(layout); };
+  auto inspect = [layout = layout_] { return open_state_directory(layout); };
   SKIFF_CO_TRY(RecoveredState found, co_await env_.blocking->run(inspect));
   overlay_ = found.overlay;
   if (!overlay_) {
@@ -323,7 +323,7 @@ Task<Result<void>> RuntimeImpl::recover() {
     }
     sandbox->released = f.stopped;
     if (f.stopped) {
-      for (const auto& fc : f.containers) load_container(sandbox, fc.id);
+      for (const auto& fc : f.containers) load_exit_status(sandbox, fc.id);
     } else {
       co_await adopt(sandbox, deadline);
       // If the last run used another mount namespace, the pin is an empty file. The shim is in the

@@ -114,7 +114,8 @@ class RuntimeImpl final : public Runtime {
   Task<Result<void>> resync_sandbox(SandboxPtr sandbox);
   Task<void> sweep();
   Task<void> remove_incomplete(std::string id);
-  void load_container(SandboxPtr sandbox, const std::string& id);
+  // Marks the container as exited, from its shim's records on disk, unless it never started.
+  void load_exit_status(SandboxPtr sandbox, const std::string& id);
   // These record a container's state from a shim's event or list entry.
   void record_exit(const SandboxPtr& sandbox, const protocol::Message& m);
   void finish_exit(const SandboxPtr& sandbox, const ContainerPtr& container);
@@ -123,7 +124,7 @@ class RuntimeImpl final : public Runtime {
   void set_exited(const ContainerPtr& container, const ExitRecord& record);
   Task<void> kill_remaining(SandboxPtr sandbox, std::string container_id);
 
-  // A process in a container with the given stdio (descriptors are handed over).
+  // A process that start_exec() has started in a container.
   struct ExecProcess {
     std::shared_ptr<ShimClient> shim;
     std::string exec_id;

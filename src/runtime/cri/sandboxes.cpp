@@ -196,35 +196,35 @@ Task<Result<std::string>> RuntimeImpl::do_run_sandbox(SandboxConfig config) {
   SKIFF_CO_CHECK(validate_sandbox_config(config));
   config.host_id_base = config.user_namespace ? allocate_id_range() : 0;
   const ScopeExit release_range([this, base = config.host_id_base] { id_ranges_.erase(base); });
-  SandboxContext start;
-  start.layout = layout_;
-  start.config = config;
-  start.id = new_id();
-  start.created_at = env_.clock->wall();
-  start.shim_command = options_.shim_command;
-  start.cgroups = cgroups_.get();
-  auto work = [start] { return start_sandbox(start); };
+  SandboxContext context;
+  context.layout = layout_;
+  context.config = config;
+  context.id = new_id();
+  context.created_at = env_.clock->wall();
+  context.shim_command = options_.shim_command;
+  context.cgroups = cgroups_.get();
+  auto work = [context] { return start_sandbox(context); };
   SKIFF_CO_CHECK(co_await env_.blocking->run(work));
 
   auto sandbox = std::make_shared<SandboxRecord>(env_.executor);
-  sandbox->status.id = start.id;
+  sandbox->status.id = context.id;
   sandbox->status.config = std::move(config);
-  sandbox->status.created_at = start.created_at;
-  if (!start.config.host_network) sandbox->status.netns_path = layout_.netns(start.id);
-  Result<void> connected = co_await connect(sandbox, layout_.sandbox(start.id));
+  sandbox->status.created_at = context.created_at;
+  if (!context.config.host_network) sandbox->status.netns_path = layout_.netns(context.id);
+  Result<void> connected = co_await connect(sandbox, layout_.sandbox(context.id));
   if (connected) {
-    connected = write_text(layout_.sandbox(start.id) + "/ready", "");
+    connected = write_text(layout_.sandbox(context.id) + "/ready", "");
   }
   if (!connected) {
     if (sandbox->shim) sandbox->shim->close();
-    co_await remove_incomplete(start.id);
+    co_await remove_incomplete(context.id);
     co_return connected.error();
   }
   sandbox->status.state = SandboxState::ready;
-  sandboxes_[start.id] = sandbox;
+  sandboxes_[context.id] = sandbox;
   emit_event(RuntimeEvent::Type::sandbox_started, *sandbox);
   co_await update_qos_shares();
-  co_return start.id;
+  co_return context.id;
 }
 
 // Connects to the shim, starts reading from it, and performs the handshake.
@@ -315,7 +315,7 @@ Task<Result<void>> RuntimeImpl::do_stop_sandbox(SandboxPtr sandbox) {
   for (const auto& cid : containers) {
     auto it = containers_.find(cid);
     if (it == containers_.end() || it->second->status.state != ContainerState::running) continue;
-    load_container(sandbox, cid);
+    load_exit_status(sandbox, cid);
     emit_event(RuntimeEvent::Type::container_exited, *sandbox, cid);
   }
   if (was_ready) emit_event(RuntimeEvent::Type::sandbox_stopped, *sandbox);

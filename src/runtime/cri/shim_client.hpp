@@ -22,7 +22,7 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
     std::string bytes;
     protocol::Message message;
     std::vector<UniqueFd> descriptors;
-    std::vector<std::shared_ptr<Response>> entries;  // of list
+    std::vector<std::shared_ptr<Response>> entries;  // of a `list` request
   };
   using ResponsePtr = std::shared_ptr<Response>;
 

@@ -23,13 +23,13 @@ struct ArchiveDeleter {
 };
 using ArchiveReader = std::unique_ptr<archive, ArchiveDeleter>;
 
-// gzip, zstd, xz, bzip2; not those libarchive would start other programs for.
+// Enables gzip, zstd, xz and bzip2, but no filter for which libarchive runs an external program.
 void add_filters(archive* a);
 Error archive_error(archive* a, std::string_view what);
 // As stored, whatever the encoding. This relies on the "C" locale: under a UTF-8 locale, libarchive
 // would normalize names to NFC.
 std::string entry_name(archive_entry* entry);
-const char* entry_hard_link(archive_entry* entry);  // null when it is none
+const char* entry_hard_link(archive_entry* entry);  // null unless it is a hard link
 std::string entry_symlink(archive_entry* entry);
 
 // One image of an archive: its documents, and where in the archive its layers are.
@@ -45,7 +45,7 @@ struct ArchivedImage {
 // A docker-archive or OCI layout, compressed or not, in a file that can be read more than once.
 class ImageArchive {
  public:
-  // `fd` is positioned freely and stays open. Reads all documents.
+  // `fd` must be seekable, and stays open. Reads all documents.
   static Result<ImageArchive> open(int fd, const UnpackLimits& limits, std::string architecture);
   const std::vector<ArchivedImage>& images() const noexcept { return images_; }
   std::vector<ArchivedImage>& images() noexcept { return images_; }

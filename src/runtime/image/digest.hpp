@@ -15,7 +15,7 @@ class Sha256 {
   Sha256(const Sha256&) = delete;
   Sha256& operator=(const Sha256&) = delete;
   void update(std::string_view data);
-  std::string finish();  // 64 lower-case hex digits; once
+  std::string finish();  // 64 lower-case hex digits; call once
 
  private:
   struct Context;

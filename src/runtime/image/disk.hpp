@@ -61,10 +61,11 @@ class ImageDisk {
   Result<std::vector<std::string>> generate_layers(const std::vector<std::string>& diff_ids) const;
   // Whether the layer still matches the checksum that was recorded when it was unpacked.
   bool is_intact(const std::string& id, LayerCheck check) const;
-  // Everything written so far survives a power loss.
+  // Makes everything written so far durable.
   Result<void> sync() const;
 
-  // Keeps the file for peer nodes if there is enough disk space; otherwise removes it.
+  // Keeps the file for peer nodes if there is enough disk space; otherwise removes it and all other
+  // kept files. Also removes expired ones.
   void keep_compressed(const std::string& path, const LayerDigests& layer,
                        BlobRetention retention) const;
   // The caller closes it. Fails with not_found, also for malformed digests.
@@ -72,13 +73,13 @@ class ImageDisk {
   void remove_compressed(const std::string& prefix = "") const;
 
   void remove_layer(const std::string& diff_id) const;
-  // Paths under layers/, blobs/ and ingest/ that a crash or an interrupted removal left; of
-  // downloads those last written before `oldest` (seconds since 1970).
+  // Returns the paths that a crash or an interrupted removal left. Partial downloads are included
+  // only if last written before `oldest` (Unix time in seconds).
   std::vector<std::string> orphans(const std::vector<std::string>& layers,
                                    const std::vector<std::string>& blobs,
                                    std::int64_t oldest) const;
 
-  // A directory with the executable as /skiff; made unless it is there.
+  // Returns a directory with the executable as /skiff, creating it if necessary.
   Result<std::string> make_builtin(const std::string& hex, const std::string& executable) const;
   std::vector<std::string> builtins() const;  // hex names
 

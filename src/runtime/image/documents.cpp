@@ -45,7 +45,7 @@ std::string go_architecture(std::string_view name) {
   if (machine == "aarch64" || machine == "arm64") return "arm64";
   if (machine.starts_with("arm")) return "arm";
   if (machine == "i686" || machine == "i386") return "386";
-  return machine;  // ppc64le, s390x, riscv64 and loong64 go by the same names
+  return machine;  // ppc64le, s390x, riscv64 and loong64 have the same names
 }
 
 Error corrupt_image(std::string reason) {

@@ -185,7 +185,7 @@ Result<void> Extractor::add_directory(const std::string& path, const FileMeta& m
   if (S_ISDIR(old.st_mode)) {
     clear_layer_flag(open_subdirectory(at.directory, at.name).get(), kImplicitFlag);
   } else {
-    // The parent stays open, since open_parent() finds it in its cache.
+    // `at` stays valid, since replace() finds the parent in the cache of open_parent().
     if (old.st_mode != 0 && !is_whiteout(old)) SKIFF_CHECK(replace(path));
     SKIFF_CHECK(make_subdirectory(at.directory, at.name));
   }

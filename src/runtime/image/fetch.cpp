@@ -25,7 +25,7 @@ std::uint64_t size_of(const std::string& path) {
 }
 
 // Appends to the file, or overwrites it if `truncate` is set.
-Result<void> append(const std::string& path, const std::string& data, bool truncate) {
+Result<void> write_chunk(const std::string& path, const std::string& data, bool truncate) {
   const int fd =
       ::open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC | (truncate ? O_TRUNC : O_APPEND), 0600);
   if (fd < 0) return errno_error(errno, "failed to write " + path);
@@ -76,7 +76,7 @@ Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
                       fmt::format("received more than the expected {} bytes", layer.size)};
     }
     const bool first = std::exchange(truncate, false);
-    auto write = [path, data = std::move(data), first] { return append(path, data, first); };
+    auto write = [path, data = std::move(data), first] { return write_chunk(path, data, first); };
     auto written = co_await fetch->state->env.blocking->run(std::move(write));
     if (!written) co_return written.error();
     fetch->record_progress(layer.digest, downloaded_bytes);

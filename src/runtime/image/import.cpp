@@ -14,7 +14,7 @@
 namespace skiff::runtime {
 namespace {
 
-// Returns the image names in the archive as fully qualified tags.
+// Returns the normalized names of the image: `name` if it is set, else those in the archive.
 Result<std::vector<std::string>> tags_of(const ArchivedImage& image, const std::string& name) {
   std::vector<std::string> tags;
   if (!name.empty()) {
@@ -45,7 +45,7 @@ std::set<std::string> digest_names(const ArchivedImage& image,
   return out;
 }
 
-// Unpacks what is missing; entry names and diff ids run in parallel.
+// Unpacks the layers in `wanted`, which maps entry names to diff IDs.
 Result<std::vector<NewLayer>> unpack_missing(ImageArchive& archive, const ImageDisk& disk,
                                              const std::map<std::string, std::string>& wanted,
                                              const UnpackLimits& limits) {
@@ -63,7 +63,7 @@ Result<std::vector<NewLayer>> unpack_missing(ImageArchive& archive, const ImageD
   return layers;
 }
 
-// A descriptor of the archive's own that can be read twice; closed by the last owner.
+// An archive, with the seekable descriptor that it reads from.
 struct OpenArchive {
   UniqueFd fd;
   std::optional<ImageArchive> archive;

@@ -25,7 +25,7 @@ struct ImageRecord {
   ImageAccess access = {};
   bool replaced = false;  // as in Image
 
-  // The tag by which `text` means this image; "" when it does so by digest or id.
+  // The tag of this image that `text` matches; "" if `text` is a digest or an ID.
   std::string tag_for(std::string_view text, const std::string& default_registry) const;
 };
 
@@ -39,18 +39,18 @@ struct ImageIndex {
   static Result<ImageIndex> parse(std::string_view json);
   std::string encode() const;
 
-  // The image a reference means here; null when there is none. `default_registry` as in
+  // The image that a reference resolves to; null when there is none. `default_registry` as in
   // ImageOptions.
   const ImageRecord* find(std::string_view text, const std::string& default_registry) const;
   // Moves `tag` to this image.
   void tag(const std::string& id, const std::string& tag);
-  // Adds the image, or what is new about one that is there.
+  // Adds the image, or merges it into the record with the same ID.
   void add(ImageRecord record);
   // Removes and returns the layers that no image uses.
   std::vector<std::string> drop_unused_layers(const std::set<std::string>& keep);
 };
 
-// How a reference and a tag in the index compare: equal, or equal but for the registry of a short
+// Whether the names are equal, or differ only in the registry of a short
 // name ("busybox" and "HOST/library/busybox").
 bool same_name(const ImageReference& wanted, const ImageReference& stored,
                const std::string& default_registry);

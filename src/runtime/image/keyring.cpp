@@ -12,7 +12,7 @@
 namespace skiff::runtime {
 namespace {
 
-// Keys are hosts, with or without a scheme, a path, or the old "/v1/" and "/v2/" ends.
+// Keys are hosts, with or without a scheme, a path, or the old "/v1/" and "/v2/" suffixes.
 std::string registry_key(std::string_view key) {
   for (const std::string_view scheme : {"https://", "http://"}) {
     if (key.starts_with(scheme)) key.remove_prefix(scheme.size());

@@ -12,8 +12,8 @@
 
 namespace skiff::runtime {
 
-// Returns the target of the symbolic link at an absolute path whose parents are no links, or
-// nullopt if it is no link.
+// Returns the target of the symbolic link at an absolute path whose parents are not links, or
+// nullopt if it is not a link.
 using LinkReader = std::function<std::optional<std::string>(const std::string& path)>;
 
 // Follows symbolic links as if the tree were the root. The result is absolute and has no links,

@@ -181,8 +181,8 @@ Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, Ima
     if (!created) co_return created.error();
     http = std::move(*created);
   }
-  auto asking = host_logins(source_ref);
-  const Result<Keyring> logins = co_await std::move(asking);
+  auto reading_logins = host_logins(source_ref);
+  const Result<Keyring> logins = co_await std::move(reading_logins);
   if (!logins) log::warn("runtime", "failed to get the host's logins", {{"error", logins.error()}});
   const auto fetch_with = [&](std::vector<RegistryAuth> auths) {
     const auto bytes = static_cast<std::size_t>(options.limits.document_bytes);

@@ -43,9 +43,9 @@ class Repository {
 
   // By tag or digest; a digest is checked. Errors: not_found, unauthorized, unavailable.
   Task<Result<Manifest>> manifest(std::string tag_or_digest);
-  // A small blob, checked.
+  // Fetches a small blob and verifies its digest.
   Task<Result<std::string>> document(std::string digest);
-  // A blob from `offset` on; status 200 means from the start all the same.
+  // Requests a blob from `offset` on. A response with status 200 starts at the beginning instead.
   Task<Result<std::unique_ptr<http::ResponseStream>>> blob(std::string digest,
                                                            std::uint64_t offset);
   // The same from one of the `urls` in a manifest. The image's author chooses those, so the request
@@ -81,7 +81,7 @@ class Repository {
   std::size_t document_bytes_;
   std::string base_;           // "https://host"; "" until chosen
   std::string authorization_;  // header value; "" while none is known
-  bool accepted_ = false;      // the registry took it at least once
+  bool accepted_ = false;      // the registry accepted it at least once
 };
 
 }  // namespace skiff::runtime

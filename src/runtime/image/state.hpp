@@ -71,7 +71,7 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   Task<Result<void>> update_index(Edit edit);
   // Makes the image visible. Its layers are in place.
   Task<Result<Image>> add_image(PendingImage pending);
-  // Removes layers (and documents) that no image has.
+  // Removes the layers that no image uses. Unused blobs stay until the next open().
   Task<void> remove_unused_layers();
   Image to_image(const ImageRecord& record, bool is_shared = false) const;
   Task<void> refresh_shared();
@@ -110,18 +110,18 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   ImageIndex index;
   LocalNodeSettings local_node;
   SharedImages shared;
-  std::map<std::string, std::uint64_t> unpacked;  // layers in place that the index lacks still
+  std::map<std::string, std::uint64_t> unpacked;  // sizes of layers not yet in the index
   std::map<std::string, LayerOrigin> origins;     // of those among them that were pulled
   std::set<std::string> damaged;                  // layers
   Mutex index_mutex{env.executor};
   std::map<std::string, Builtin> builtins;                       // by full tag
-  std::map<std::string, Image> ready_builtins;                   // made, by full tag
+  std::map<std::string, Image> ready_builtins;                   // created, by full tag
   std::map<std::string, std::shared_ptr<Pull>> pulls;            // by reference and keyring
   std::map<std::string, std::unique_ptr<http::Client>> clients;  // by registry
   std::map<std::string, int> leases;                             // by diff id
   KeyedMutex downloads{env.executor};                            // by layer digest
   std::function<bool(const std::string&)> in_use;
-  PeerImageMirror peers;  // may be empty
+  PeerLayerFetcher peers;  // may be empty
 };
 
 }  // namespace skiff::runtime

@@ -233,7 +233,7 @@ Task<Result<Image>> ImageStore::State::builtin_image(std::string tag) {
   image.layers = {created->directory};
   image.pinned = true;
   ready_builtins[tag] = image;
-  // Former versions of the binary: kept as long as a container runs one.
+  // Remove earlier versions of the binary that no container uses.
   std::vector<std::string> unused_paths;
   for (const auto& other : created->others) {
     const std::string id = "sha256:" + other;
@@ -433,7 +433,7 @@ BlobRetention ImageStore::State::blob_retention() const {
   return {oldest.time_since_epoch().count(), options.compressed_min_free_percent};
 }
 
-void ImageStore::set_peers(PeerImageMirror peers) { state_->peers = std::move(peers); }
+void ImageStore::set_peers(PeerLayerFetcher peers) { state_->peers = std::move(peers); }
 
 Task<Result<int>> ImageStore::open_compressed(LayerDigests layer, std::string image) {
   const auto state = state_;

@@ -1,4 +1,4 @@
-// Follows a CRI runtime by listing it every second, as upstream's kubelet does.
+// Caches the state of a CRI runtime by listing it every second, as upstream's kubelet does.
 #include "cri/codec.hpp"
 #include "cri/files.hpp"
 #include "remote/host_files.hpp"
@@ -51,7 +51,7 @@ RemoteRuntime::RemoteRuntime(Env env, RemoteOptions options, std::unique_ptr<sys
 Task<Result<void>> RemoteRuntime::recover() {
   const TimePoint deadline = env_.clock->now() + kMaxOutage;
   for (bool reported = false;; reported = true) {
-    Result<void> polled = co_await poll();
+    Result<void> polled = co_await refresh_info();
     if (polled) polled = co_await relist();
     if (polled) break;
     if (polled.error().code == Code::invalid || env_.clock->now() >= deadline)
@@ -59,7 +59,7 @@ Task<Result<void>> RemoteRuntime::recover() {
     if (!reported) log::warn("runtime", "waiting for the CRI runtime", {{"error", polled.error()}});
     co_await env_.clock->sleep_for(250ms);
   }
-  tasks_.spawn("CRI state", follow());
+  tasks_.spawn("CRI state", relist_loop());
   tasks_.spawn("container logs", rotate_logs());
   co_return Result<void>();
 }
@@ -75,7 +75,7 @@ Task<void> RemoteRuntime::close() {
   if (!removed) log::warn("runtime", "failed to remove the slices", {{"error", removed.error()}});
 }
 
-Task<void> RemoteRuntime::follow() {
+Task<void> RemoteRuntime::relist_loop() {
   constexpr Duration kStatusPeriod = 5s;
   TimePoint answered = env_.clock->now(), next_status = answered;
   for (bool failing = false;;) {
@@ -83,7 +83,7 @@ Task<void> RemoteRuntime::follow() {
     Result<void> done;
     if (failing || !info_.network_message.empty() || env_.clock->now() >= next_status) {
       next_status = env_.clock->now() + kStatusPeriod;
-      done = co_await poll();
+      done = co_await refresh_info();
     }
     if (done) done = co_await relist();
     if (done) answered = env_.clock->now();
@@ -99,7 +99,7 @@ Task<void> RemoteRuntime::follow() {
   }
 }
 
-Task<Result<void>> RemoteRuntime::poll() {
+Task<Result<void>> RemoteRuntime::refresh_info() {
   SKIFF_CO_TRY(RuntimeInfo now, co_await inspect_runtime(&client_));
   if (now.ready != info_.ready || now.version != info_.version)
     emit(RuntimeEvent::Type::resync, "");
@@ -174,8 +174,8 @@ Task<Result<void>> RemoteRuntime::refresh_sandbox(std::string id) {
 
 // Only component pods need it, so a runtime that does not name it still runs all others.
 Task<std::string> RemoteRuntime::netns_path(std::string sandbox_id) {
-  auto asking = client_.details(sandbox_id, "info");
-  const Result<api::Value> details = co_await std::move(asking);
+  auto calling = client_.details(sandbox_id, "info");
+  const Result<api::Value> details = co_await std::move(calling);
   if (!details) co_return "";
   for (const api::Value& entry : (*details)["runtimeSpec"]["linux"]["namespaces"].items()) {
     if (entry["type"].as_string() == "network") co_return entry["path"].as_string();

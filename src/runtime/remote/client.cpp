@@ -66,8 +66,8 @@ Task<Result<api::Value>> Client::details(std::string id, const char* key) const 
   grpc::Message request;
   request.text(1, id).number(id.empty() ? 1 : 2, 1);
   const char* method = id.empty() ? "RuntimeService/Status" : "RuntimeService/PodSandboxStatus";
-  auto asking = call(method, request.take());
-  SKIFF_CO_TRY(const Reply reply, co_await std::move(asking));
+  auto calling = call(method, request.take());
+  SKIFF_CO_TRY(const Reply reply, co_await std::move(calling));
   Result<api::Value> document = api::parse_json(reply.entry(2, key));
   co_return document ? std::move(*document) : api::Value();
 }

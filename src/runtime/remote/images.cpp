@@ -22,7 +22,7 @@ std::string image_request(const std::string& ref) {
 //   {"repositories": {NAME: true}, "images": {ID: [IDENTITY] or true}}
 //
 // A repository is recorded before the first pull with a pod's credentials. Its images without a
-// record, as after a crash, are open to nobody until they are pulled again.
+// record, as after a crash, are denied to all pods until they are pulled again.
 class RemoteImages final : public ImageService {
  public:
   RemoteImages(Env env, const std::string& socket, std::string default_registry, std::string path,
@@ -41,8 +41,8 @@ class RemoteImages final : public ImageService {
                        ref.find_first_not_of("0123456789abcdef") == std::string::npos;
     const std::string full =
         name && !is_id ? normalize_reference(*name, default_registry_).to_string() : ref;
-    auto asking = client_.call("ImageService/ImageStatus", image_request(full));
-    SKIFF_CO_TRY(const Reply reply, co_await std::move(asking));
+    auto calling = client_.call("ImageService/ImageStatus", image_request(full));
+    SKIFF_CO_TRY(const Reply reply, co_await std::move(calling));
     if (!reply.has(1)) co_return Error{Code::not_found, "image \"" + ref + "\" not found"};
     co_return decode(reply.message(1));
   }
@@ -101,8 +101,8 @@ class RemoteImages final : public ImageService {
   // containerd before 1.6.22 does not pin it, and a node without its registry cannot get it back.
   Task<Result<std::string>> sandbox_image_id() {
     const std::string runtime;
-    auto asking = client_.details(runtime, "config");
-    SKIFF_CO_TRY(const api::Value config, co_await std::move(asking));
+    auto calling = client_.details(runtime, "config");
+    SKIFF_CO_TRY(const api::Value config, co_await std::move(calling));
     const std::string name = config["sandboxImage"].as_string();
     if (name.empty()) co_return std::string();
     auto finding = client_.call("ImageService/ImageStatus", image_request(name));

@@ -26,7 +26,7 @@ grpc::Message command_request(const std::string& id, const std::vector<std::stri
 
 }  // namespace
 
-Task<Result<void>> RemoteRuntime::end(const char* method, std::string id) {
+Task<Result<void>> RemoteRuntime::call_ignoring_not_found(const char* method, std::string id) {
   const Result<Reply> reply = co_await client_.call_on(method, id);
   if (!reply && reply.error().code != Code::not_found) co_return reply.error();
   co_return Result<void>();
@@ -39,8 +39,8 @@ Task<Result<CgroupDriver>> RemoteRuntime::cgroup_driver() {
   if (!reply && reply.error().code != Code::not_acceptable) co_return reply.error();
   bool systemd = reply && reply->has(1) && reply->message(1).number(1) == 0;
   if (!reply) {  // containerd 1.x lacks that call, but shows its configuration
-    auto asking = client_.details(empty, "config");
-    SKIFF_CO_TRY(const api::Value config, co_await std::move(asking));
+    auto calling = client_.details(empty, "config");
+    SKIFF_CO_TRY(const api::Value config, co_await std::move(calling));
     const api::Value& containerd = config["containerd"];
     const api::Value& handler =
         containerd["runtimes"][containerd["defaultRuntimeName"].as_string()];
@@ -92,7 +92,7 @@ Task<Result<std::string>> RemoteRuntime::run_sandbox(SandboxConfig config) {
 Task<Result<void>> RemoteRuntime::stop_sandbox(std::string id) {
   const Result<SandboxStatus> sandbox = sandbox_status(id);
   if (!sandbox) co_return Result<void>();
-  SKIFF_CO_CHECK(co_await end("RuntimeService/StopPodSandbox", id));
+  SKIFF_CO_CHECK(co_await call_ignoring_not_found("RuntimeService/StopPodSandbox", id));
   const std::vector<std::string> containers = containers_of(id);
   for (const std::string& container : containers)
     SKIFF_CO_CHECK(co_await refresh_container(container));
@@ -109,7 +109,7 @@ Task<Result<void>> RemoteRuntime::remove_sandbox(std::string id) {
   const std::vector<std::string> containers = containers_of(id);
   for (const std::string& container : containers)
     SKIFF_CO_CHECK(co_await remove_container(container));
-  SKIFF_CO_CHECK(co_await end("RuntimeService/RemovePodSandbox", id));
+  SKIFF_CO_CHECK(co_await call_ignoring_not_found("RuntimeService/RemovePodSandbox", id));
   const bool last = std::ranges::none_of(sandboxes_, [&](const auto& other) {
     return other.first != id && other.second.config.uid == sandbox->config.uid &&
            cgroup_driver_of(other.second.config) == cgroup_driver_of(sandbox->config);
@@ -155,8 +155,8 @@ Task<Result<void>> RemoteRuntime::update_sandbox_resources(std::string id, Resou
 }
 
 Task<Result<std::string>> RemoteRuntime::sandbox_image(std::string sandbox_id) {
-  auto asking = client_.details(sandbox_id, "info");
-  SKIFF_CO_TRY(const api::Value details, co_await std::move(asking));
+  auto calling = client_.details(sandbox_id, "info");
+  SKIFF_CO_TRY(const api::Value details, co_await std::move(calling));
   if (!details["image"].as_string().empty()) co_return details["image"].as_string();
   co_return unavailable(info_.name + " does not tell which image its sandboxes use");
 }
@@ -229,7 +229,7 @@ Task<Result<void>> RemoteRuntime::stop_container(std::string id, Duration grace)
 Task<Result<void>> RemoteRuntime::remove_container(std::string id) {
   const Result<ContainerStatus> container = container_status(id);
   if (!container) co_return Result<void>();
-  SKIFF_CO_CHECK(co_await end("RuntimeService/RemoveContainer", id));
+  SKIFF_CO_CHECK(co_await call_ignoring_not_found("RuntimeService/RemoveContainer", id));
   auto remove = [file = resources_file(id)] { ::unlink(file.c_str()); };
   co_await env_.blocking->run(std::move(remove));
   const KeyedMutex::Lock lock = co_await refreshing_.lock(id);
@@ -265,8 +265,8 @@ Task<Result<ExecResult>> RemoteRuntime::exec_sync(std::string id, std::vector<st
 Task<Result<std::unique_ptr<Stream>>> RemoteRuntime::exec(std::string id, ExecRequest request) {
   grpc::Message message = command_request(id, request.command);
   message.number(3, request.tty).number(4, request.stdin_open).number(5, 1).number(6, !request.tty);
-  auto asking = client_.call("RuntimeService/Exec", message.take());
-  SKIFF_CO_TRY(const Reply reply, co_await std::move(asking));
+  auto calling = client_.call("RuntimeService/Exec", message.take());
+  SKIFF_CO_TRY(const Reply reply, co_await std::move(calling));
   auto opening = open_command_stream(env_, &tasks_, reply.text(1), std::move(request));
   co_return co_await std::move(opening);
 }
@@ -278,9 +278,9 @@ Task<Result<std::unique_ptr<Stream>>> RemoteRuntime::attach(std::string id) {
   request.stdin_open = container.config.stdin_open;
   grpc::Message message;
   message.text(1, id).number(2, request.stdin_open).number(3, request.tty);
-  auto asking =
+  auto calling =
       client_.call("RuntimeService/Attach", message.number(4, 1).number(5, !request.tty).take());
-  SKIFF_CO_TRY(const Reply reply, co_await std::move(asking));
+  SKIFF_CO_TRY(const Reply reply, co_await std::move(calling));
   auto opening = open_command_stream(env_, &tasks_, reply.text(1), std::move(request));
   co_return co_await std::move(opening);
 }
@@ -299,10 +299,10 @@ Task<Result<void>> RemoteRuntime::reopen_log(std::string id) {
 
 // From the runtime, because a container in a sandbox such as gVisor has no cgroup of its own.
 Task<Result<std::vector<ContainerUsage>>> RemoteRuntime::container_stats(std::string sandbox_id) {
-  auto asking =
+  auto calling =
       client_.call("RuntimeService/ListContainerStats",
                    grpc::Message().item(1, grpc::Message().text(2, sandbox_id).take()).take());
-  SKIFF_CO_TRY(const Reply reply, co_await std::move(asking));
+  SKIFF_CO_TRY(const Reply reply, co_await std::move(calling));
   std::vector<ContainerUsage> out;
   for (const Reply& stats : reply.messages(1)) {
     const Result<ContainerStatus> c = container_status(stats.message(1).text(1));

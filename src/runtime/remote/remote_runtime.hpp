@@ -44,8 +44,8 @@ class RemoteRuntime final : public Runtime {
   Task<Result<SandboxDiskUsage>> disk_usage(std::string sandbox_id) override;
 
  private:
-  Task<void> follow();
-  Task<Result<void>> poll();
+  Task<void> relist_loop();
+  Task<Result<void>> refresh_info();
   Task<Result<void>> relist();
   // Only these two write statuses to the cache. They hold a lock for the ID while they ask, so an
   // older answer never replaces a newer one. An object that someone else has removed stays in the
@@ -64,8 +64,8 @@ class RemoteRuntime final : public Runtime {
   Task<void> load_resources(std::string id, Resources* resources);
   Task<Result<void>> save_resources(std::string id, Resources resources);
 
-  // A call that ends with the removal of `id` also succeeds if it is not found.
-  Task<Result<void>> end(const char* method, std::string id);
+  // For the calls that stop or remove `id`.
+  Task<Result<void>> call_ignoring_not_found(const char* method, std::string id);
   Task<Result<std::string>> sandbox_image(std::string sandbox_id);
   std::string sub_path_directory(const std::string& sandbox_id, const std::string& name) const;
   Task<Result<void>> release_sub_paths(std::string sandbox_id, std::string name);

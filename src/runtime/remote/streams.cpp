@@ -8,6 +8,7 @@
 #include <boost/asio/write.hpp>
 
 #include "skiff/api/codec.hpp"
+#include "skiff/api/views/meta.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/client.hpp"
@@ -174,14 +175,15 @@ class CommandStream final : public Stream {
 
   Task<Result<int>> wait() override {
     while (!session_->ended) co_await session_->ended_signal.wait();
-    const Result<api::Value> status = api::parse_json(session_->status);
-    if (!status) co_return unavailable("the connection to the container runtime was lost");
-    if ((*status)["status"].as_string() == "Success") co_return 0;
-    for (const api::Value& cause : (*status)["details"]["causes"].items()) {
-      const auto code = parse_integer<int>(cause["message"].as_string());
-      if (code && cause["reason"].as_string() == "ExitCode") co_return *code;
+    const Result<api::Value> document = api::parse_json(session_->status);
+    if (!document) co_return unavailable("the connection to the container runtime was lost");
+    const api::metav1::Status status(*document);
+    if (status.status() == "Success") co_return 0;
+    for (const auto cause : status.details().causes()) {
+      const auto code = parse_integer<int>(cause.message());
+      if (code && cause.reason() == "ExitCode") co_return *code;
     }
-    co_return unavailable((*status)["message"].as_string());
+    co_return unavailable(status.message());
   }
 
   // The CRI has no call for this; the runtime decides what a disconnect does to the process.

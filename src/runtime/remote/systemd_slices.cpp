@@ -104,7 +104,7 @@ class SystemdSlices final : public sys::Cgroups {
   }
 
   Result<void> remove(const std::string& group) override {
-    // Stopping the slice would kill them, which removing a cgroup does not.
+    // Stopping the slice would kill its processes, which removing a cgroup does not.
     SKIFF_TRY(const auto left, processes(group));
     if (!left.empty()) return Error{Code::conflict, unit_of(group) + " still has processes"};
     SKIFF_CHECK(systemctl({"stop", unit_of(group)}));

@@ -38,7 +38,7 @@ bool make_pipe(Pipe& pipe, bool read_nonblocking) {
   return true;
 }
 
-// True for a pod with hostPID, and for the process of an external runtime.
+// True for a pod with hostPID.
 bool is_own_pid_namespace(const std::string& path) {
   struct stat own {};
   struct stat other {};
@@ -198,7 +198,6 @@ void Shim::exec(Client& client, const Message& m, std::vector<UniqueFd> descript
   execs_.emplace_back();
   Exec& e = execs_.back();
   e.id = m.text(Tag::exec);
-  e.container = c;
   e.client = &client;
   e.request = m.request;
   e.kill_descendants = (m.number(Tag::flags) & protocol::flag_kill_descendants) != 0;
@@ -225,7 +224,6 @@ void Shim::exec(Client& client, const Message& m, std::vector<UniqueFd> descript
 void Shim::launched(Container* c, Exec* e) {
   if (e) {
     e->report.reset();
-    e->launched = true;
     Frame frame(Type::ok, e->request, e->terminal ? 1 : 0);
     frame.put(Tag::pid, static_cast<std::uint64_t>(e->pid));
     std::vector<UniqueFd> descriptors;
@@ -268,7 +266,7 @@ void Shim::launch_failed(Container* c, Exec* e, const std::string& reason) {
 
 void Shim::handle_exit(Container& c, int status) {
   if (c.report) c.report->drain(true);
-  if (c.state == State::exited) {  // it could not be launched, and that is on record
+  if (c.state == State::exited) {  // it could not be launched, which is recorded already
     c.pid = 0;
     return;
   }

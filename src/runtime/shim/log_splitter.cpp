@@ -46,7 +46,7 @@ void LogSplitter::feed(std::string_view data, std::int64_t now, std::string& out
   while (!data.empty()) {
     auto newline = data.find('\n');
     std::string_view head = data.substr(0, newline);
-    // A line that just fits, newline excluded, is whole.
+    // A line of exactly max_line bytes, without its newline, is not split.
     if (pending_.size() + head.size() > max_line) {
       std::size_t take = max_line - pending_.size();
       if (pending_.empty()) {

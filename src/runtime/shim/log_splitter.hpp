@@ -19,9 +19,9 @@ class LogSplitter {
   // `stream`: "stdout" or "stderr".
   explicit LogSplitter(std::string_view stream) : stream_(stream) {}
 
-  // Appends the log lines that `data` completes to `out`; the rest waits, at most max_line bytes.
+  // Appends the log lines that `data` completes to `out`; buffers up to max_line bytes.
   void feed(std::string_view data, std::int64_t now, std::string& out);
-  // The output ended: what waits becomes a partial line, since no newline came.
+  // Call at EOF. Appends the buffered bytes as a partial line.
   void finish(std::int64_t now, std::string& out);
 
  private:

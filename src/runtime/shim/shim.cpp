@@ -41,7 +41,7 @@ void append_children(pid_t pid, std::vector<pid_t>& out) {
 }
 
 // Kills the process, its descendants and their process groups. Its own group is not
-// enough: timeout(1), shells with job control and external runtimes start others.
+// enough: timeout(1) and shells with job control start others.
 void kill_process_tree(pid_t root) {
   constexpr std::size_t max_processes = 4096;
   std::vector<pid_t> tree{root};
@@ -82,14 +82,14 @@ void Shim::run() {
   while (true) {
     loop_.run_once(next_deadline());
     check_deadlines();
-    drop_clients();
+    drop_dead_clients();
     // After SIGTERM, the shim stays to record the logs and exit codes of its containers.
     const auto exited = [](const Container& c) { return c.state == State::exited; };
     if (terminating_ && !shutting_down_ && std::ranges::all_of(containers_, exited)) {
       shutting_down_ = true;
       kill_all();
     }
-    if (shutting_down_ && finished_shutdown()) return;
+    if (shutting_down_ && try_finish_shutdown()) return;
   }
 }
 
@@ -101,7 +101,7 @@ void Shim::accept() {
   loop_.watch(client.fd(), client);
 }
 
-void Shim::drop_clients() {
+void Shim::drop_dead_clients() {
   for (auto it = clients_.begin(); it != clients_.end();) {
     if (!it->dead()) {
       ++it;
@@ -166,7 +166,7 @@ void Shim::reap() {
   while ((pid = ::waitpid(-1, &status, WNOHANG)) > 0) {
     follow_late_forks();
     if (pid == pause_) {
-      // With the namespace's first process every container in it was killed.
+      // The kernel has killed all containers in its PID namespace.
       pause_ = 0;
       continue;
     }
@@ -299,7 +299,7 @@ void Shim::kill_all() {
   }
 }
 
-bool Shim::finished_shutdown() {
+bool Shim::try_finish_shutdown() {
   bool busy = std::any_of(containers_.begin(), containers_.end(),
                           [](const Container& c) { return c.pid > 0; });
   if (busy || !execs_.empty()) return false;

@@ -33,7 +33,7 @@ class Loop {
   void watch(int fd, Watcher& watcher, bool writable = false);
   void change(int fd, Watcher& watcher, bool writable);
   void forget(int fd);
-  // Waits for one event, at most until `deadline` (monotonic nanoseconds; 0: for ever).
+  // Waits for one event, at most until `deadline` (monotonic nanoseconds; 0: no limit).
   void run_once(std::int64_t deadline);
 
  private:
@@ -49,7 +49,7 @@ class Client final : public Watcher {
  public:
   Client(Shim& shim, UniqueFd fd) : shim_(shim), fd_(std::move(fd)) {}
   void ready() override;
-  // Queues a frame. A client that does not read is dropped: it will connect again and list.
+  // Queues a frame. A client that does not read is disconnected.
   void send(std::string frame, std::vector<UniqueFd> descriptors = {});
   void flush();
   void fail(std::uint64_t request, std::string_view message, int exit_code = 0);
@@ -74,7 +74,7 @@ class Client final : public Watcher {
   std::deque<Outgoing> output_;
   std::size_t queued_ = 0;
   bool dead_ = false;
-  bool wants_write_ = false;  // for the socket to take more
+  bool wants_write_ = false;  // waits for the socket to become writable
 };
 
 // The status that a child reports before exec.
@@ -83,8 +83,9 @@ class Report final : public Watcher {
   Report(Shim& shim, UniqueFd fd, Container* container, Exec* exec)
       : shim_(shim), fd_(std::move(fd)), container_(container), exec_(exec) {}
   void ready() override { drain(); }
-  // Reads what there is. Ends in Shim::launched or Shim::launch_failed once the far end is closed,
-  // or in any case if the process has `exited`: its creator in a late fork may still hold that end.
+  // Reads the available messages. Calls Shim::launched or Shim::launch_failed once the other end is
+  // closed, or in any case if the process has `exited`: its creator in a late fork may still hold
+  // that end.
   void drain(bool exited = false);
   int fd() const noexcept { return fd_.get(); }
 
@@ -104,9 +105,9 @@ class Output final : public Watcher {
   Output(Shim& shim, Container& container, UniqueFd fd, std::string_view stream)
       : shim_(shim), container_(container), fd_(std::move(fd)), splitter_(stream) {}
   void ready() override { read_some(); }
-  // Everything that is in the pipe now.
+  // Reads everything that is in the pipe now.
   void drain();
-  bool read_some();  // false when there is nothing more (now, or ever)
+  bool read_some();  // false at EOF, or if the read would block
   void close();
   bool open() const noexcept { return static_cast<bool>(fd_); }
   int fd() const noexcept { return fd_.get(); }
@@ -146,11 +147,9 @@ struct Container {
 
 struct Exec {
   std::string id;
-  Container* container = nullptr;
   Client* client = nullptr;
   std::uint64_t request = 0;
   pid_t pid = 0;
-  bool launched = false;
   bool kill_descendants = false;
   std::unique_ptr<Report> report;
   std::unique_ptr<LateFork> late_fork;  // until `pid` is that of the program
@@ -170,7 +169,7 @@ struct Launch {
 class Shim {
  public:
   Shim(UniqueFd listener, UniqueFd signals, pid_t pause, std::string directory) noexcept;
-  // Until shut down.
+  // Returns after a shutdown.
   void run();
 
   Loop& loop() noexcept { return loop_; }
@@ -216,11 +215,12 @@ class Shim {
   void finish(Container& c);
   void broadcast_exit(const Container& c);
   bool write_record(const Container& c, const char* name, bool ended) const;
-  void drop_clients();
+  void drop_dead_clients();
   void check_deadlines();
   std::int64_t next_deadline() const;
   void kill_all();
-  bool finished_shutdown();
+  // Once all processes have exited: kills the pause process, removes the socket and returns true.
+  bool try_finish_shutdown();
   Container* find(std::string_view id);
   Exec* find_exec(std::string_view id);
 

@@ -106,19 +106,19 @@ int StepRunner::apply(Step step, StepFields& f) {
     case Step::no_new_privileges:
     case Step::seccomp:
     case Step::stdio_owner:
-      return apply_identity(step, f);
+      return apply_process_setting(step, f);
     default:
       return apply_mount(step, f);
   }
 }
 
-int StepRunner::apply_identity(Step step, StepFields& f) {
+int StepRunner::apply_process_setting(Step step, StepFields& f) {
   switch (step) {
     case Step::rlimit: {
       auto resource = static_cast<int>(f.number());
       auto soft = f.number();
       int r = system_.set_rlimit(resource, soft, f.number());
-      return r == -EPERM ? 0 : r;  // raising needs CAP_SYS_RESOURCE: keep what there is
+      return r == -EPERM ? 0 : r;  // raising needs CAP_SYS_RESOURCE: keep the current limit
     }
     case Step::oom_score_adj: {
       std::string value = std::to_string(static_cast<std::int64_t>(f.number()));

@@ -32,7 +32,7 @@ class StepRunner {
   // Replaces the standard streams that are the host's /dev/null. Returns like run().
   bool protect_null_streams();
 
-  // Carries out every step. True when all succeeded; an exec step does not return when it does.
+  // Carries out every step. True when all succeeded; a successful exec step does not return.
   // After false, error() says what failed, in a sentence.
   bool run(std::string_view plan);
   const std::string& error() const noexcept { return error_; }
@@ -51,10 +51,10 @@ class StepRunner {
   // Symbolic links are followed inside the root, dangling ones too, or are an error.
   enum class Links : std::uint8_t { follow, reject };
 
-  // 0 or a negative errno. They set error_ themselves where the errno alone does not tell.
+  // 0 or a negative errno. They set error_ themselves where the errno alone is unclear.
   int apply(Step step, StepFields& f);
   int apply_mount(Step step, StepFields& f);
-  int apply_identity(Step step, StepFields& f);
+  int apply_process_setting(Step step, StepFields& f);
   int apply_userns(Step step, StepFields& f);
   int join_cgroup(StepFields& f);
   int join_namespace(const char* path, int type);
@@ -119,7 +119,7 @@ class StepRunner {
   bool setgroups_denied_ = false;  // known in advance with a late fork, which leaves no /proc/self
   bool descriptors_closed_ = false;
   int userns_fd_ = -1;                  // the pod's user namespace, once it is used
-  const char* deferred_cwd_ = nullptr;  // the user may enter it, root may not
+  const char* deferred_cwd_ = nullptr;  // entered after the switch to the container's user
   std::string error_;
   int error_number_ = 0;
 };

@@ -77,7 +77,7 @@ int StepRunner::open_userns(StepFields& f) {
   if (!f.ok()) return -EBADMSG;
   userns_fd_ = system_.open_at(AT_FDCWD, path, O_RDONLY, 0, 0);
   if (userns_fd_ < 0) return userns_fd_;
-  // Without this bit a change of the file user takes away the right to make devices.
+  // Without this bit setfsuid(2) drops CAP_MKNOD.
   const int r = system_.prctl(PR_SET_SECUREBITS, SECBIT_NO_SETUID_FIXUP, 0);
   if (r < 0) return r;
   ::setfsgid(static_cast<gid_t>(base));

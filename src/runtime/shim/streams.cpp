@@ -18,7 +18,7 @@ bool Output::read_some() {
     return true;
   }
   if (n < 0 && (errno == EAGAIN || errno == EINTR)) return errno == EINTR;
-  close();  // the end, or EIO: a terminal whose other side is gone
+  close();  // EOF, or EIO: a terminal whose other side is gone
   return false;
 }
 
@@ -44,7 +44,7 @@ void Output::close() {
   if (!fd_) return;
   shim_.loop().forget(fd_.get());
   if (fd_.get() == container_.terminal.get()) {
-    (void)fd_.release();  // the container's to close
+    (void)fd_.release();  // Container::terminal owns it
   } else {
     fd_.reset();
   }

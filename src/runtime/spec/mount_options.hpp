@@ -13,7 +13,7 @@ namespace skiff::runtime {
 
 struct MountOptions {
   unsigned long flags = 0;       // MS_*
-  std::uint64_t bind_flags = 0;  // steps.hpp's
+  std::uint64_t bind_flags = 0;  // BindFlags
   bool bind = false;
   std::string data;  // file system options, comma-separated
 };

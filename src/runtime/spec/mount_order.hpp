@@ -1,4 +1,4 @@
-// Resolves and orders the targets of a container's bind mounts. All functions block.
+// Resolves and orders the targets of a container's bind mounts. resolve_targets() blocks.
 #pragma once
 
 #include "skiff/runtime/mount_targets.hpp"

@@ -206,8 +206,8 @@ Value namespaces(const OciInputs& in) {
   add("mount");
   // As in containerd. With v1, programs find their container's ID in /proc/self/cgroup. Node agents
   // in privileged containers look for other pods' cgroups.
-  const bool hosts_cgroups = in.cgroups_v1 || in.container->security.privileged;
-  if (!hosts_cgroups || !in.userns_path.empty()) add("cgroup");
+  const bool uses_host_cgroups = in.cgroups_v1 || in.container->security.privileged;
+  if (!uses_host_cgroups || !in.userns_path.empty()) add("cgroup");
   if (in.target_pid > 0 || in.pause_pid > 0) {
     add("pid", namespace_path(in.target_pid > 0 ? in.target_pid : in.pause_pid, "pid"));
   } else if (!in.sandbox->host_pid) {
@@ -320,8 +320,6 @@ Result<std::vector<std::string>> effective_command(const ContainerConfig& c) {
   }
   return out;
 }
-
-namespace {}  // namespace
 
 const std::vector<std::string>& default_masked_paths() {
   static const std::vector<std::string> paths = {"/proc/acpi",

@@ -111,7 +111,7 @@ TEST_CASE("files of an image are looked up from the top layer down") {
   CHECK(read_image_file(layers, "/etc/passwd") == "mid");
   CHECK(read_image_file(layers, "/etc/only") == "only low");
   CHECK(read_image_file(layers, "/etc/none").empty());
-  // A link that leads out leads nowhere.
+  // A link cannot escape the image.
   d.put("secret", "host");
   fs::create_symlink("../../secret", d.path + "/top/etc/passwd");
   CHECK(read_image_file({d.path + "/top"}, "/etc/passwd").empty());

@@ -11,7 +11,7 @@
 
 namespace skiff::runtime {
 
-// A directory that is gone with the test.
+// A temporary directory, removed on destruction.
 struct Scratch {
   std::filesystem::path path;
   Scratch() {

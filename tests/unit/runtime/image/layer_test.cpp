@@ -87,7 +87,7 @@ TEST_CASE("plain and compressed layers are unpacked with their digests") {
     CHECK(lstat_of(to.path / "bin/twin").st_ino == lstat_of(to.path / "bin/tool").st_ino);
     CHECK(text_of(to.path / "données/é") == "é");
     CHECK(S_ISFIFO(lstat_of(to.path / "fifo").st_mode));
-    CHECK_FALSE(fs::exists(to.path / "null"));  // devices are the runtime's
+    CHECK_FALSE(fs::exists(to.path / "null"));  // device 1:1 is not allowed
   }
 }
 

@@ -159,7 +159,7 @@ TEST_CASE("credentials by registry, the most specific first") {
   };
   CHECK(names("hub.test/x") == "user ");
   CHECK(names("hub.test/team/app") == "team user ");
-  CHECK(names("hub.test/teams/app") == "team user ");  // as upstream: paths only have to begin so
+  CHECK(names("hub.test/teams/app") == "team user ");  // as upstream: paths match by prefix
   keyring.add("*.test:80/a", {"any", "", ""});
   CHECK(names("hub.test:80/a/b") == "any ");
   CHECK(names("hub.test/a/b") == "user ");
@@ -262,6 +262,6 @@ TEST_CASE("platform selection for multi-platform images") {
       platform("new", "arm64", "v9"), platform("usual", "arm64", "v8"), platform("z", "s390x", "")};
   CHECK(choose_platform(all, "amd64")->digest == "plain");
   CHECK(choose_platform(all, "arm64")->digest == "usual");
-  CHECK(choose_platform({all[0]}, "amd64")->digest == "v3");  // nothing plainer to be had
+  CHECK(choose_platform({all[0]}, "amd64")->digest == "v3");  // there is no lower variant
   CHECK(choose_platform(all, "riscv64") == nullptr);
 }

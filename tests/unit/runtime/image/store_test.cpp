@@ -17,8 +17,8 @@ namespace fs = std::filesystem;
 
 namespace {
 
-// A loop with everything real on it.
-struct World {
+// An event loop with a real clock and real I/O.
+struct RealLoop {
   asio::io_context io;
   RealClock clock;
   SystemRandom random;
@@ -49,15 +49,15 @@ struct World {
 };
 
 struct Store {
-  World& world;
+  RealLoop& loop;
   ImageStore store;
-  Store(World& w, const fs::path& root, std::string registry = "")
-      : world(w), store(w.env, options(root, std::move(registry))) {
-    REQUIRE(world.run(store.open()).has_value());
+  Store(RealLoop& w, const fs::path& root, std::string registry = "")
+      : loop(w), store(w.env, options(root, std::move(registry))) {
+    REQUIRE(loop.run(store.open()).has_value());
   }
   Store(const Store&) = delete;
   Store& operator=(const Store&) = delete;
-  ~Store() { world.run(store.stop()); }
+  ~Store() { loop.run(store.stop()); }
   static ImageOptions options(const fs::path& root, std::string registry) {
     ImageOptions o;
     o.root = root.string();
@@ -101,7 +101,7 @@ std::string docker_archive(const std::vector<std::string>& layers, const std::st
   return tar_of(entries);
 }
 
-struct Parts {
+struct TestImage {
   std::string layer = tar_of({{"hello", 'f', "world"}});
   std::string config = config_of({layer});
   std::string manifest = fmt::format(
@@ -112,13 +112,13 @@ struct Parts {
       digest_of("nothing"), digest_of(manifest), manifest.size());
 };
 
-// Just enough of a registry, with the troubles real ones have.
+// A minimal registry with fault injection.
 class FakeRegistry final : public http::Handler {
  public:
-  explicit FakeRegistry(World& world) : world_(world), server_(world.env, *this, options()) {
+  explicit FakeRegistry(RealLoop& loop) : loop_(loop), server_(loop.env, *this, options()) {
     REQUIRE(server_.listen().has_value());
   }
-  ~FakeRegistry() override { world_.run(server_.stop(0s)); }
+  ~FakeRegistry() override { loop_.run(server_.stop(0s)); }
   std::string host() const { return fmt::format("localhost:{}", server_.port()); }
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override {
@@ -127,7 +127,7 @@ class FakeRegistry final : public http::Handler {
     co_return;
   }
 
-  Parts parts;
+  TestImage parts;
   std::string credentials;  // Basic "user:pass" the token server wants; "" for none
   bool tokens = false;
   bool damaged = false;  // the layer's bytes are not what the digest says
@@ -201,14 +201,14 @@ class FakeRegistry final : public http::Handler {
     return reject(200, bytes);
   }
 
-  World& world_;
+  RealLoop& loop_;
   http::Server server_;
 };
 
 // A peer's response: the compressed layer, or garbage of the same size.
-class Lent final : public http::ResponseStream {
+class PeerResponse final : public http::ResponseStream {
  public:
-  Lent(int fd, std::uint64_t offset, bool honest) : status_(offset == 0 ? 200 : 206) {
+  PeerResponse(int fd, std::uint64_t offset, bool honest) : status_(offset == 0 ? 200 : 206) {
     bytes_.resize(static_cast<std::size_t>(::lseek(fd, 0, SEEK_END)) - offset);
     CHECK(::pread(fd, bytes_.data(), bytes_.size(), static_cast<off_t>(offset)) ==
           static_cast<ssize_t>(bytes_.size()));
@@ -227,33 +227,33 @@ class Lent final : public http::ResponseStream {
   http::Headers headers_;
 };
 
-Task<Result<std::unique_ptr<http::ResponseStream>>> lend(ImageStore* store, LayerDigests layer,
+Task<Result<std::unique_ptr<http::ResponseStream>>> serve_from_peer(ImageStore* store, LayerDigests layer,
                                                          std::uint64_t offset, bool honest) {
   const auto fd = co_await store->open_compressed(std::move(layer));
   if (!fd) co_return fd.error();
-  std::unique_ptr<http::ResponseStream> response = std::make_unique<Lent>(*fd, offset, honest);
+  std::unique_ptr<http::ResponseStream> response = std::make_unique<PeerResponse>(*fd, offset, honest);
   co_return std::move(response);
 }
 
 }  // namespace
 
 TEST_CASE("images from docker archives") {
-  World world;
+  RealLoop loop;
   const Scratch dir;
   const std::string base = tar_of({{"etc/name", 'f', "base"}}), top = tar_of({{"app", 'f', "1"}});
   write_file(dir.path / "a.tar", docker_archive({base, top}, "web:1"));
   write_file(dir.path / "b.tar", docker_archive({base}, "localhost:5000/base:2"));
   {
-    Store store(world, dir.path / "images");
-    const auto imported = world.run(store->import_archive((dir.path / "a.tar").string()));
+    Store store(loop, dir.path / "images");
+    const auto imported = loop.run(store->import_archive((dir.path / "a.tar").string()));
     REQUIRE(imported.has_value());
     REQUIRE(imported->size() == 1);
     REQUIRE(
-        world.run(store->import_archive((dir.path / "b.tar").string(), "renamed:3")).has_value());
+        loop.run(store->import_archive((dir.path / "b.tar").string(), "renamed:3")).has_value());
   }
   // A new process finds them.
-  Store store(world, dir.path / "images");
-  const auto image = world.run(store->resolve("web:1"));
+  Store store(loop, dir.path / "images");
+  const auto image = loop.run(store->resolve("web:1"));
   REQUIRE(image.has_value());
   CHECK(image->config.entrypoint == std::vector<std::string>{"/bin/app"});
   CHECK(image->config.cmd == std::vector<std::string>{"run"});
@@ -266,30 +266,30 @@ TEST_CASE("images from docker archives") {
   REQUIRE(image->layers.size() == 2);
   CHECK(fs::exists(image->layers[0] + "/etc/name"));
   CHECK(fs::exists(image->layers[1] + "/app"));
-  CHECK(world.run(store->resolve("web:2")).error().code == Code::not_found);
-  CHECK(world.run(store->resolve("localhost:5000/base:2")).error().code == Code::not_found);
-  REQUIRE(world.run(store->resolve("renamed:3")).has_value());
-  CHECK(world.run(store->list())->size() == 2);
+  CHECK(loop.run(store->resolve("web:2")).error().code == Code::not_found);
+  CHECK(loop.run(store->resolve("localhost:5000/base:2")).error().code == Code::not_found);
+  REQUIRE(loop.run(store->resolve("renamed:3")).has_value());
+  CHECK(loop.run(store->list())->size() == 2);
 
   // The shared layer stays until its last image goes.
-  REQUIRE(world.run(store->tag("web:1", "web:again")).has_value());
-  REQUIRE(world.run(store->remove("web:1")).has_value());
-  CHECK(world.run(store->resolve("web:again")).has_value());
-  REQUIRE(world.run(store->remove("web:again")).has_value());
+  REQUIRE(loop.run(store->tag("web:1", "web:again")).has_value());
+  REQUIRE(loop.run(store->remove("web:1")).has_value());
+  CHECK(loop.run(store->resolve("web:again")).has_value());
+  REQUIRE(loop.run(store->remove("web:again")).has_value());
   CHECK(fs::exists(image->layers[0]));
   CHECK_FALSE(fs::exists(image->layers[1]));
   store->set_in_use([](const std::string&) { return true; });
-  CHECK(world.run(store->remove("renamed:3")).error().code == Code::conflict);
+  CHECK(loop.run(store->remove("renamed:3")).error().code == Code::conflict);
   store->set_in_use({});
-  REQUIRE(world.run(store->remove("renamed:3")).has_value());
+  REQUIRE(loop.run(store->remove("renamed:3")).has_value());
   CHECK_FALSE(fs::exists(image->layers[0]));
   CHECK(store->used_bytes() == 0);
 }
 
 TEST_CASE("images from compressed OCI layouts through a pipe") {
-  World world;
+  RealLoop loop;
   const Scratch dir;
-  const Parts parts;
+  const TestImage parts;
   const std::string index = fmt::format(
       R"({{"schemaVersion":2,"manifests":[{{"digest":"{}","size":{},"annotations":{{"org.opencontainers.image.ref.name":"latest","io.containerd.image.name":"hub.test/team/app:1"}}}}]}})",
       digest_of(parts.manifest), parts.manifest.size());
@@ -306,8 +306,8 @@ TEST_CASE("images from compressed OCI layouts through a pipe") {
     CHECK(::write(ends[1], archive.data(), archive.size()) == static_cast<ssize_t>(archive.size()));
     ::close(ends[1]);
   });
-  Store store(world, dir.path);
-  const auto images = world.run(store->import_archive(ends[0]));
+  Store store(loop, dir.path);
+  const auto images = loop.run(store->import_archive(ends[0]));
   writer.join();
   ::close(ends[0]);
   REQUIRE(images.has_value());
@@ -316,9 +316,9 @@ TEST_CASE("images from compressed OCI layouts through a pipe") {
 }
 
 TEST_CASE("archives that are not images") {
-  World world;
+  RealLoop loop;
   const Scratch dir;
-  Store store(world, dir.path / "images");
+  Store store(loop, dir.path / "images");
   const std::string layer = tar_of({{"a", 'f', "x"}}), other = tar_of({{"b", 'f', "y"}});
   struct Case {
     const char* what;
@@ -340,39 +340,39 @@ TEST_CASE("archives that are not images") {
        }) {
     CAPTURE(c.what);
     write_file(dir.path / "x.tar", c.bytes);
-    const auto result = world.run(store->import_archive((dir.path / "x.tar").string()));
+    const auto result = loop.run(store->import_archive((dir.path / "x.tar").string()));
     REQUIRE_FALSE(result.has_value());
     CHECK(result.error().code == Code::invalid);
-    CHECK(world.run(store->list())->empty());
+    CHECK(loop.run(store->list())->empty());
     CHECK(fs::is_empty(dir.path / "images/ingest"));
   }
-  CHECK(world.run(store->import_archive("/does/not/exist")).error().code == Code::not_found);
+  CHECK(loop.run(store->import_archive("/does/not/exist")).error().code == Code::not_found);
 }
 
 TEST_CASE("leftovers of a crash are removed") {
-  World world;
+  RealLoop loop;
   const Scratch dir;
-  { const Store store(world, dir.path); }
+  { const Store store(loop, dir.path); }
   fs::create_directories(dir.path / "layers/stray/deep");
   fs::create_directories(dir.path / "ingest/unpack-1-1");
   write_file(dir.path / "ingest/abc.part", "half");
-  { const Store store(world, dir.path); }  // stop() waits for the sweep
+  { const Store store(loop, dir.path); }  // stop() waits for the sweep
   CHECK_FALSE(fs::exists(dir.path / "layers/stray"));
   CHECK_FALSE(fs::exists(dir.path / "ingest/unpack-1-1"));
-  CHECK(fs::exists(dir.path / "ingest/abc.part"));  // the pull will come again
+  CHECK(fs::exists(dir.path / "ingest/abc.part"));  // a later pull resumes it
 }
 
 TEST_CASE("the built-in image has one file and is created on demand") {
-  World world;
+  RealLoop loop;
   const Scratch dir;
   write_file(dir.path / "program", "binary");
   ::chmod((dir.path / "program").c_str(), 0755);
-  Store store(world, dir.path / "images");
+  Store store(loop, dir.path / "images");
   ImageConfig config;
   config.entrypoint = {"/skiff", "demo"};
   store->register_builtin("skiff/demo", (dir.path / "program").string(), config);
   CHECK(fs::is_empty(dir.path / "images/builtin"));
-  const auto image = world.run(store->resolve("skiff/demo:latest"));
+  const auto image = loop.run(store->resolve("skiff/demo:latest"));
   REQUIRE(image.has_value());
   CHECK(image->pinned);
   CHECK(image->config.entrypoint.size() == 2);
@@ -382,44 +382,44 @@ TEST_CASE("the built-in image has one file and is created on demand") {
   REQUIRE(::stat((image->layers[0] + "/skiff").c_str(), &linked) == 0);
   ::stat((dir.path / "program").c_str(), &original);
   CHECK(linked.st_ino == original.st_ino);
-  CHECK(world.run(store->resolve("skiff/demo"))->id == image->id);
-  CHECK(world.run(store->resolve(image->id)).has_value());
-  CHECK(world.run(store->pull("skiff/demo")).has_value());  // imagePullPolicy Always
-  CHECK(world.run(store->remove("skiff/demo")).error().code == Code::conflict);
-  CHECK(world.run(store->list())->size() == 1);
+  CHECK(loop.run(store->resolve("skiff/demo"))->id == image->id);
+  CHECK(loop.run(store->resolve(image->id)).has_value());
+  CHECK(loop.run(store->pull("skiff/demo")).has_value());  // imagePullPolicy Always
+  CHECK(loop.run(store->remove("skiff/demo")).error().code == Code::conflict);
+  CHECK(loop.run(store->list())->size() == 1);
 }
 
 TEST_CASE("pulling images") {
-  World world;
-  FakeRegistry registry(world);
+  RealLoop loop;
+  FakeRegistry registry(loop);
   const Scratch dir;
-  Store store(world, dir.path);
+  Store store(loop, dir.path);
   const std::string ref = registry.host() + "/team/app:1";
 
   SECTION("by tag, through an index") {
-    const auto image = world.run(store->pull(ref));
+    const auto image = loop.run(store->pull(ref));
     REQUIRE(image.has_value());
     CHECK(image->tags == std::vector<std::string>{ref});
     CHECK(image->digests == std::vector<std::string>{registry.host() + "/team/app@" +
                                                      digest_of(registry.parts.index)});
     CHECK(fs::exists(image->layers[0] + "/hello"));
     CHECK(fs::is_empty(dir.path / "ingest"));
-    CHECK(world.run(store->resolve(image->digests[0]))->id == image->id);
+    CHECK(loop.run(store->resolve(image->digests[0]))->id == image->id);
     // Cached content is not fetched again.
-    REQUIRE(world.run(store->pull(ref)).has_value());
+    REQUIRE(loop.run(store->pull(ref)).has_value());
     CHECK(registry.ranges.size() == 1);
   }
   SECTION("by digest") {
     const std::string by = registry.host() + "/team/app@" + digest_of(registry.parts.manifest);
-    const auto image = world.run(store->pull(by));
+    const auto image = loop.run(store->pull(by));
     REQUIRE(image.has_value());
     CHECK(image->tags.empty());
-    CHECK(world.run(store->resolve(by)).has_value());
+    CHECK(loop.run(store->resolve(by)).has_value());
   }
   SECTION("by the default registry") {
-    Store other(world, dir.path / "other", registry.host());
-    REQUIRE(world.run(other->pull("team/app:1")).has_value());
-    CHECK(world.run(other->resolve("team/app:1")).has_value());
+    Store other(loop, dir.path / "other", registry.host());
+    REQUIRE(loop.run(other->pull("team/app:1")).has_value());
+    CHECK(loop.run(other->resolve("team/app:1")).has_value());
   }
   SECTION("the same at once is one pull") {
     auto both = [](ImageStore& s, std::string name, Executor ex) -> Task<int> {
@@ -433,80 +433,80 @@ TEST_CASE("pulling images") {
       co_await group.join();
       co_return good;
     };
-    CHECK(world.run(both(store.store, ref, world.io.get_executor())) == 5);
+    CHECK(loop.run(both(store.store, ref, loop.io.get_executor())) == 5);
     CHECK(registry.ranges.size() == 1);
   }
   SECTION("a broken download is tried again, from where it was") {
     registry.broken_blobs = 1;
     const auto& layer = registry.parts.layer;
     write_file(dir.path / "ingest" / (sha256_hex(layer) + ".part"), layer.substr(0, 700));
-    REQUIRE(world.run(store->pull(ref)).has_value());
+    REQUIRE(loop.run(store->pull(ref)).has_value());
     CHECK(registry.ranges == std::vector<std::string>{"bytes=700-", "bytes=700-"});
   }
   SECTION("a neighbour is asked before the registry") {
-    REQUIRE(world.run(store->pull(ref)).has_value());
+    REQUIRE(loop.run(store->pull(ref)).has_value());
     bool honest = true;
     std::vector<std::string> requested;
     const auto peers = [&](std::string image, LayerDigests layer, std::uint64_t offset) {
       requested.push_back(std::move(image));
-      return lend(&store.store, std::move(layer), offset, honest);
+      return serve_from_peer(&store.store, std::move(layer), offset, honest);
     };
-    Store second(world, dir.path / "second");
+    Store second(loop, dir.path / "second");
     second->set_peers(peers);
-    REQUIRE(world.run(second->pull(ref)).has_value());
+    REQUIRE(loop.run(second->pull(ref)).has_value());
     CHECK(requested == std::vector<std::string>{registry.host() + "/team/app"});
     CHECK(registry.ranges.size() == 1);
-    // It may lie, or have nothing any more: the registry helps.
+    // If the peer's layer is corrupt or missing, the pull falls back to the registry.
     honest = false;
-    Store third(world, dir.path / "third");
+    Store third(loop, dir.path / "third");
     third->set_peers(peers);
-    REQUIRE(world.run(third->pull(ref)).has_value());
+    REQUIRE(loop.run(third->pull(ref)).has_value());
     CHECK(registry.ranges.size() == 2);
     const LayerDigests layer{sha256_hex(registry.parts.layer), sha256_hex(registry.parts.layer)};
-    REQUIRE(world.run(store->remove(ref)).has_value());
-    CHECK(world.run(store->open_compressed(layer)).error().code == Code::not_found);
-    CHECK(world.run(store->open_compressed({"../../index.json", "x"})).error().code ==
+    REQUIRE(loop.run(store->remove(ref)).has_value());
+    CHECK(loop.run(store->open_compressed(layer)).error().code == Code::not_found);
+    CHECK(loop.run(store->open_compressed({"../../index.json", "x"})).error().code ==
           Code::not_found);
   }
   SECTION("a damaged layer is refused and leaves nothing") {
     registry.damaged = true;
-    const auto image = world.run(store->pull(ref));
+    const auto image = loop.run(store->pull(ref));
     REQUIRE_FALSE(image.has_value());
     CHECK(image.error().message.find("is corrupt") != std::string::npos);
     CHECK(fs::is_empty(dir.path / "ingest"));
     CHECK(fs::is_empty(dir.path / "layers"));
     registry.damaged = false;
-    CHECK(world.run(store->pull(ref)).has_value());
+    CHECK(loop.run(store->pull(ref)).has_value());
   }
   SECTION("redirects are followed") {
     registry.redirects = true;
-    CHECK(world.run(store->pull(ref)).has_value());
+    CHECK(loop.run(store->pull(ref)).has_value());
   }
   SECTION("tokens, with the pull secret's credentials") {
     registry.tokens = true;
     registry.credentials = "Basic dXNlcjpwYXNz";
-    const auto refused = world.run(store->pull(ref));
+    const auto refused = loop.run(store->pull(ref));
     REQUIRE_FALSE(refused.has_value());
     CHECK(refused.error().code == Code::unauthorized);
     CHECK(refused.error().message.find("401 Unauthorized") != std::string::npos);
     Keyring wrong_then_right;
     wrong_then_right.add(registry.host() + "/team", {"user", "wrong", ""});
-    CHECK(world.run(store->pull(ref, wrong_then_right)).error().code == Code::unauthorized);
+    CHECK(loop.run(store->pull(ref, wrong_then_right)).error().code == Code::unauthorized);
     Keyring right;
     right.add(registry.host(), {"user", "pass", ""});
-    CHECK(world.run(store->pull(ref, right)).has_value());
+    CHECK(loop.run(store->pull(ref, right)).has_value());
   }
   SECTION("anonymous tokens") {
     registry.tokens = true;
-    CHECK(world.run(store->pull(ref)).has_value());
+    CHECK(loop.run(store->pull(ref)).has_value());
   }
 }
 
 TEST_CASE("failed pulls use upstream's messages") {
-  World world;
-  FakeRegistry registry(world);
+  RealLoop loop;
+  FakeRegistry registry(loop);
   const Scratch dir;
-  Store store(world, dir.path);
+  Store store(loop, dir.path);
   struct Case {
     std::string ref;
     Code code;
@@ -521,11 +521,11 @@ TEST_CASE("failed pulls use upstream's messages") {
            Case{"busybox", Code::not_found, "not present locally"},
        }) {
     CAPTURE(c.ref);
-    const auto image = world.run(store->pull(c.ref));
+    const auto image = loop.run(store->pull(c.ref));
     REQUIRE_FALSE(image.has_value());
     CHECK(image.error().code == c.code);
     CAPTURE(image.error().message);
     CHECK(image.error().message.find(c.words) != std::string::npos);
   }
-  CHECK(world.run(store->list())->empty());
+  CHECK(loop.run(store->list())->empty());
 }

@@ -46,7 +46,7 @@ struct Fixture {
     if (!created) FAIL(created.error().message);
     return std::move(*created);
   }
-  // The plan as lines: "KIND field field", numbers in decimal.
+  // Compiles the plan into `last`, and returns the kinds of its steps.
   std::vector<Step> steps() {
     auto plan = make_builtin_executor()->launch(config(), context);
     if (!plan) FAIL(plan.error().message);
@@ -302,9 +302,9 @@ TEST_CASE("steps come in an order that is safe") {
   CHECK(index_of(steps, Step::root_overlay) < index_of(steps, Step::pivot));
   CHECK(index_of(steps, Step::pivot) < index_of(steps, Step::mount));
   CHECK(index_of(steps, Step::pivot) < index_of(steps, Step::attach_bind));
-  // The working directory is made before the root is closed to writing.
+  // The working directory is created before the root becomes read-only.
   CHECK(index_of(steps, Step::directory) < index_of(steps, Step::read_only_root));
-  // Without no_new_privs the filter goes in while there is privilege.
+  // Without no_new_privs the filter is loaded before privileges are dropped.
   CHECK(index_of(steps, Step::seccomp) < index_of(steps, Step::credentials));
   CHECK(index_of(steps, Step::credentials) < index_of(steps, Step::capabilities));
 
