@@ -10,6 +10,8 @@ namespace skiff::grpc {
 namespace {
 
 constexpr int kUnknown = 2;
+constexpr int kDeadlineExceeded = 4;
+constexpr int kInternal = 13;
 constexpr int kUnavailable = 14;
 
 struct Status {
@@ -17,7 +19,7 @@ struct Status {
   Code code;
 };
 
-// By gRPC's numbers, from 1 on.
+// Indexed by the gRPC status code minus one.
 constexpr Status kStatuses[] = {
     {status::kCanceled, Code::canceled},
     {status::kUnknown, Code::internal},
@@ -44,7 +46,7 @@ Error error_of(int status, const std::string& message) {
                     "rpc error: code = " + std::string(s.reason.name()) + " desc = " + message);
 }
 
-// "no%20such volume"
+// "no%20such volume" -> "no such volume"
 std::string decode_percent(std::string_view text) {
   std::string out;
   for (std::size_t i = 0; i < text.size(); ++i) {
@@ -92,7 +94,7 @@ class ClientCall final : public Stream, private StreamEvents {
     for (;;) {
       SKIFF_CO_TRY(auto message, take_message(input_, max_response_));
       if (message) co_return message;
-      if (ended_) co_return end();
+      if (ended_) co_return final_status();
       SKIFF_CO_CHECK(co_await transport_.flush());
       SKIFF_CO_TRY(const bool more, co_await transport_.receive());
       if (!more && !ended_) {
@@ -103,7 +105,7 @@ class ClientCall final : public Stream, private StreamEvents {
   }
 
  private:
-  Result<std::optional<std::string>> end() const {
+  Result<std::optional<std::string>> final_status() const {
     if (status_ == 0) return std::optional<std::string>();
     if (status_ > 0) return error_of(status_, message_);
     if (http_status_ == "200" || http_status_.empty())
@@ -156,10 +158,10 @@ Task<Result<std::unique_ptr<ClientCall>>> begin(Env env, std::string path, std::
 
 Task<Result<std::string>> unary_response(ClientCall* call) {
   SKIFF_CO_TRY(auto response, co_await call->next());
-  if (!response) co_return error_of(13, "no response message received before the status");
+  if (!response) co_return error_of(kInternal, "no response message received before the status");
   // The status follows the message, in the trailers.
   SKIFF_CO_TRY(const auto more, co_await call->next());
-  if (more) co_return error_of(13, "more than one response message received");
+  if (more) co_return error_of(kInternal, "more than one response message received");
   co_return std::move(*response);
 }
 
@@ -181,7 +183,7 @@ Task<Result<std::string>> call(Env env, std::string socket, std::string method, 
                            max_response);
   auto response = co_await with_timeout(*env.clock, timeout, what, std::move(calling));
   if (!response && response.error().code == Code::timeout) {
-    co_return error_of(4, "context deadline exceeded");
+    co_return error_of(kDeadlineExceeded, "context deadline exceeded");
   }
   co_return response;
 }

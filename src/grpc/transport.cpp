@@ -31,7 +31,7 @@ std::vector<nghttp2_nv> as_nvs(const std::vector<Header>& headers) {
 
 }  // namespace
 
-// nghttp2 callbacks. A body is a std::string whose read part is counted by the stream's user data.
+// nghttp2 callbacks. A body is a std::string; the stream's user data counts the bytes sent.
 struct Callbacks {
   static Transport& transport(void* user) { return *static_cast<Transport*>(user); }
 

@@ -12,7 +12,7 @@
 
 namespace skiff::grpc {
 
-// Stream callbacks. Pointers are valid for the lifetime of the Transport.
+// Stream callbacks. The string views are valid only during the call.
 class StreamEvents {
  public:
   virtual ~StreamEvents() = default;
@@ -37,9 +37,9 @@ class Transport {
   Transport& operator=(const Transport&) = delete;
   ~Transport();
 
-  // A message as gRPC frames it, with the headers before it. `body` must outlive the stream.
+  // Queues a request and returns its stream. `body`, from frame_message(), must outlive the stream.
   Result<std::int32_t> request(const std::vector<Header>& headers, const std::string* body);
-  // `body` null: no message, only the status that `headers` have.
+  // Queues a response. If `body` is null, only `headers` are sent, and they hold the status.
   Result<void> respond(std::int32_t stream, const std::vector<Header>& headers,
                        const std::string* body, const std::vector<Header>& trailers);
 

@@ -1,7 +1,7 @@
-// gRPC without TLS: over Unix sockets for CSI drivers and plugins, and over TCP for probes.
-// Messages are protobuf's bytes (message.hpp); there is no generated code.
+// gRPC without TLS: over Unix sockets for plugins and CRI runtimes, and over TCP for probes.
+// Messages are encoded protobuf (message.hpp); there is no generated code.
 //
-// Each call opens its own connection: calls are rare, and plugin restarts then need no special
+// Each call opens its own connection, so a restart of the server needs no special
 // handling. Built on nghttp2. Use only on the event loop.
 //
 // Source: grpc/grpc, doc/PROTOCOL-HTTP2.md.

@@ -1,4 +1,4 @@
-// Protobuf's wire format by field numbers, for the few small messages of drivers and plugins.
+// Protobuf's wire format by field numbers, for the messages of plugins and CRI runtimes.
 //
 //   Message().text(1, "vol-1").text(4, "/target").take()
 #pragma once
