@@ -9,11 +9,11 @@ namespace skiff {
 namespace {
 
 int timed_epoll_wait(int set, epoll_event* events, int limit, int timeout) {
-  LoopLatency::ended();
-  Watchdog::loop_waits();
+  LoopLatency::on_iteration_end();
+  Watchdog::on_iteration_end();
   const int found = ::epoll_wait(set, events, limit, timeout);
-  Watchdog::loop_runs();
-  LoopLatency::began();
+  Watchdog::on_iteration_begin();
+  LoopLatency::on_iteration_begin();
   return found;
 }
 

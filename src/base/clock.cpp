@@ -130,7 +130,7 @@ std::string format(WallTime t, bool micros) {
   return std::string(buffer, static_cast<std::size_t>(n)) + "Z";
 }
 
-// Reads exactly `digits` digits at `pos` and moves on.
+// Reads exactly `digits` digits at `pos`, and advances it.
 bool read_number(std::string_view text, std::size_t& pos, std::size_t digits, int& out) {
   if (pos + digits > text.size()) return false;
   const char* first = text.data() + pos;

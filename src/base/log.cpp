@@ -99,8 +99,8 @@ void write(Level level, std::string_view component, std::string_view message, Fi
     return;
   }
   line += '\n';
-  // One write per line, so that lines of several processes do not mix. A closed stderr is no reason
-  // to fail.
+  // One write per line, so that lines of several processes do not mix. Errors, such as a closed
+  // stderr, are ignored.
   [[maybe_unused]] const auto n = ::write(STDERR_FILENO, line.data(), line.size());
 }
 

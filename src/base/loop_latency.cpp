@@ -34,13 +34,13 @@ LoopLatency::~LoopLatency() { measured = nullptr; }
 
 Duration LoopLatency::longest() { return measured ? measured->longest_at(now()) : Duration{}; }
 
-void LoopLatency::ended() noexcept {
+void LoopLatency::on_iteration_end() noexcept {
   if (measured == nullptr) return;
   const TimePoint at = now();
   measured->record(at, at - measured->began_);
 }
 
-void LoopLatency::began() noexcept {
+void LoopLatency::on_iteration_begin() noexcept {
   if (measured != nullptr) measured->began_ = now();
 }
 

@@ -22,7 +22,7 @@ std::uint64_t Random::next() {
 
 std::uint64_t Random::below(std::uint64_t bound) {
   SKIFF_ENSURE(bound > 0, "Random::below needs a positive bound");
-  // Values at the top that would make the remainder uneven are drawn again.
+  // Rejection sampling avoids modulo bias.
   const std::uint64_t limit = UINT64_MAX - UINT64_MAX % bound;
   for (;;) {
     const std::uint64_t value = next();

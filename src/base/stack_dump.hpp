@@ -1,4 +1,4 @@
-// The part of the crash handler that the watchdog uses. Thread-safe.
+// The part of the crash handler that the watchdog and the worker threads use. Thread-safe.
 #pragma once
 
 #include <pthread.h>

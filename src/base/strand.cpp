@@ -1,4 +1,4 @@
-// The executor of a component, and activities.
+// Implements the executor of a component, and Activity.
 #include "strand.hpp"
 
 #include <boost/asio/execution.hpp>

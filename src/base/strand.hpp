@@ -9,7 +9,7 @@
 
 namespace skiff {
 
-// What an executor knows about its task. Copies of an executor can outlive the task, so contexts
+// The per-task state of an executor. Copies of an executor can outlive the task, so contexts
 // are reused, and freed only with their strand.
 struct TaskContext {
   Strand* strand = nullptr;
@@ -30,7 +30,7 @@ struct Strand {
 
   SupervisedComponent* supervised = nullptr;
   std::uint64_t generation = 0;  // identifies the current ComponentInstance
-  std::vector<std::shared_ptr<void>> kept;
+  std::vector<std::shared_ptr<void>> instance_resources;
   std::optional<std::vector<std::function<void()>>> after_create;  // set during create
 
   TaskContext* acquire_context(const std::string* task);
@@ -43,7 +43,7 @@ struct Supervisor::State {
   Supervisor* owner = nullptr;
   Env env;
   std::map<std::string, Strand, std::less<>> strands;
-  bool restarts = true;
+  bool restart_enabled = true;
   IncidentHandler on_incident;
   std::function<void(const Subject&)> on_activity;
   struct Quarantined {

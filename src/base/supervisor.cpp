@@ -50,15 +50,15 @@ Task<void> keep_cancelling(SupervisedComponent* c) {
   }
 }
 
-Task<void> end_tasks(SupervisedComponent* c) {
+Task<void> cancel_and_join_tasks(SupervisedComponent* c) {
   while (c->tasks.size() > 0) co_await race(c->tasks.join(), keep_cancelling(c));
 }
 
 Task<void> tear_down(SupervisedComponent* c) {
-  co_await end_tasks(c);
+  co_await cancel_and_join_tasks(c);
   if (!c->lifecycle.stop) co_return;
   co_await c->lifecycle.stop();
-  co_await end_tasks(c);
+  co_await cancel_and_join_tasks(c);
 }
 
 // State that tasks still use cannot be destroyed, so only a new process can restore the component.
@@ -96,20 +96,20 @@ void restart(SupervisedComponent* c) {
 }
 
 Task<void> restart_on_failure(SupervisedComponent* c) {
-  const bool& restarts = c->strand->supervisor->restarts;
+  const bool& restart_enabled = c->strand->supervisor->restart_enabled;
   for (Backoff backoff(kInitialRestartDelay, kMaxRestartDelay);;) {
     const TimePoint started = c->env.clock->now();
-    while (!c->error || !restarts) co_await c->failed.wait();
+    while (!c->error || !restart_enabled) co_await c->failed.wait();
     if (c->env.clock->now() - started >= kStableRun) backoff.reset();
     const Duration delay = backoff.next();
     c->teardown.spawn("teardown", tear_down(c));
     co_await race(c->teardown.join(), abort_if_stuck(c));
-    if (!restarts) continue;
+    if (!restart_enabled) continue;
     c->retire_instance();  // again, for callbacks that were registered during the teardown
     if (c->lifecycle.destroy) c->lifecycle.destroy();
-    c->strand->kept.clear();
+    c->strand->instance_resources.clear();
     co_await c->env.clock->sleep_for(delay);
-    if (restarts) restart(c);
+    if (restart_enabled) restart(c);
   }
 }
 
@@ -121,10 +121,10 @@ Task<void> run_supervised(std::shared_ptr<SupervisedComponent> c) {
     stopped = std::current_exception();
   }
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
-  co_await end_tasks(c.get());
+  co_await cancel_and_join_tasks(c.get());
   co_await c->teardown.join();
   c->retire_instance();
-  c->strand->kept.clear();
+  c->strand->instance_resources.clear();
   c->strand->supervised = nullptr;
   std::rethrow_exception(stopped);
 }
@@ -206,7 +206,7 @@ std::vector<Supervisor::Failure> Supervisor::failures() const {
   return out;
 }
 
-void Supervisor::stop_restarting() noexcept { state_->restarts = false; }
+void Supervisor::stop_restarting() noexcept { state_->restart_enabled = false; }
 
 void Supervisor::on_incident(IncidentHandler handler) { state_->on_incident = std::move(handler); }
 
@@ -313,7 +313,7 @@ void ComponentInstance::abandon() const noexcept {
 bool ComponentInstance::keep(std::shared_ptr<void> resource) const {
   if (strand_ == nullptr || strand_->supervised == nullptr) return false;
   if (!strand_->supervised->lifecycle.destroy) return false;
-  strand_->kept.push_back(std::move(resource));
+  strand_->instance_resources.push_back(std::move(resource));
   return true;
 }
 

@@ -24,11 +24,11 @@ namespace skiff {
 namespace {
 
 // Of two awaitables joined by || that were both cancelled, Asio throws both exceptions as one.
-std::exception_ptr first_of(std::exception_ptr error) {
+std::exception_ptr unwrap_exception(std::exception_ptr error) {
   try {
     std::rethrow_exception(error);
   } catch (const asio::multiple_exceptions& e) {
-    return e.first_exception() ? first_of(e.first_exception()) : error;
+    return e.first_exception() ? unwrap_exception(e.first_exception()) : error;
   } catch (...) {
     return error;
   }
@@ -40,7 +40,7 @@ std::exception_ptr first_of(std::exception_ptr error) {
 
 bool is_system_error(const std::exception_ptr& error) {
   try {
-    std::rethrow_exception(first_of(error));
+    std::rethrow_exception(unwrap_exception(error));
   } catch (const boost::system::system_error&) {
     return true;
   } catch (...) {
@@ -50,7 +50,7 @@ bool is_system_error(const std::exception_ptr& error) {
 
 // Ends a race when a branch returns or fails. Asio's || would wait for the other branch after a
 // failure, and then drop the exception.
-struct RaceCondition {
+struct CancelOtherBranch {
   bool decided = false;
   asio::cancellation_type_t operator()(const std::exception_ptr& error) {
     decided = decided || !error || failure_message(error).has_value();
@@ -159,12 +159,12 @@ Task<void> race(Task<void> one, Task<void> other) {
       asio::co_spawn(executor, std::move(one), asio::deferred),
       asio::co_spawn(executor, std::move(other), asio::deferred));
   const auto [order, one_error, other_error] =
-      co_await branches.async_wait(RaceCondition(), asio::deferred);
+      co_await branches.async_wait(CancelOtherBranch(), asio::deferred);
   const std::exception_ptr first = order[0] == 0 ? one_error : other_error;
   const std::exception_ptr second = order[0] == 0 ? other_error : one_error;
-  if (first && failure_message(first)) std::rethrow_exception(first_of(first));
+  if (first && failure_message(first)) std::rethrow_exception(unwrap_exception(first));
   // An I/O error in the cancelled branch is an effect of the cancellation.
-  if (second && (first || !is_system_error(second))) std::rethrow_exception(first_of(second));
+  if (second && (first || !is_system_error(second))) std::rethrow_exception(unwrap_exception(second));
 }
 
 BlockingPool::BlockingPool(std::size_t threads) {
@@ -221,7 +221,7 @@ void log_contained(const Env& env, std::string_view component, std::string_view 
 
 Error contain_exception(const Env& env, std::string_view component, std::string_view subject) {
   const std::optional<std::string> what = failure_message(std::current_exception());
-  if (!what) std::rethrow_exception(first_of(std::current_exception()));
+  if (!what) std::rethrow_exception(unwrap_exception(std::current_exception()));
   log_contained(env, component, subject, *what);
   if (const Activity* activity = Activity::current()) activity->report("InternalError", *what);
   return {Code::internal, "internal error: " + *what};

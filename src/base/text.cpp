@@ -44,7 +44,7 @@ std::string encode(std::string_view bytes, std::string_view alphabet) {
   return out;
 }
 
-// The bytes of a run of digits, six bits each; bits left over are in `bits`.
+// Assembles bytes from base64 digits of six bits each.
 class Decoder {
  public:
   explicit Decoder(std::size_t digits) { out_.reserve(digits / 4 * 3 + 3); }
@@ -66,7 +66,7 @@ class Decoder {
   unsigned pending_bits_ = 0;
 };
 
-Error illegal(std::size_t at) {
+Error illegal_base64_error(std::size_t at) {
   return Error{Code::bad_request, "illegal base64 data at input byte " + std::to_string(at)};
 }
 
@@ -173,18 +173,18 @@ Result<std::string> base64_decode(std::string_view text) {
   }
   const std::size_t last = digits % 4;  // digits of the group that was not filled
   if (i == text.size()) {
-    if (last != 0) return illegal(group);
+    if (last != 0) return illegal_base64_error(group);
     return out.take();
   }
-  if (text[i] != '=' || last < 2) return illegal(i);
+  if (text[i] != '=' || last < 2) return illegal_base64_error(i);
   if (last == 2) {
     const std::size_t second = skip_line_breaks(text, i + 1);
-    if (second == text.size()) return illegal(second);
-    if (text[second] != '=') return illegal(second - 1);
+    if (second == text.size()) return illegal_base64_error(second);
+    if (text[second] != '=') return illegal_base64_error(second - 1);
     i = second;
   }
   i = skip_line_breaks(text, i + 1);
-  if (i != text.size()) return illegal(i);
+  if (i != text.size()) return illegal_base64_error(i);
   return out.take();
 }
 
@@ -192,15 +192,15 @@ std::string base64url_encode(std::string_view bytes) { return encode(bytes, kUrl
 
 Result<std::string> base64url_decode(std::string_view text) {
   static constexpr auto kValues = values_of(kUrl);
-  if (text.size() % 4 == 1) return illegal(text.size() - 1);
+  if (text.size() % 4 == 1) return illegal_base64_error(text.size() - 1);
   Decoder out(text.size());
   for (std::size_t i = 0; i < text.size(); ++i) {
     const std::int8_t value = kValues[static_cast<unsigned char>(text[i])];
-    if (value < 0) return illegal(i);
+    if (value < 0) return illegal_base64_error(i);
     out.add(value);
   }
   // Otherwise a signed token would have several valid encodings.
-  if (!out.trailing_bits_are_zero()) return illegal(text.size() - 1);
+  if (!out.trailing_bits_are_zero()) return illegal_base64_error(text.size() - 1);
   return out.take();
 }
 

@@ -16,7 +16,7 @@ namespace skiff {
 namespace {
 
 // Counts the starts and ends of iterations, so it is odd while one is in progress.
-thread_local std::atomic<std::uint64_t>* loop_phase = nullptr;  // NOLINT: see LoopLatency
+thread_local std::atomic<std::uint64_t>* loop_phase = nullptr;  // NOLINT: for the poll hooks
 
 int wake_signal() { return SIGRTMIN + 1; }
 
@@ -102,7 +102,7 @@ struct Watchdog::State {
     std::uint64_t phase = 0;
     Duration cpu_at_start{};
     Duration asleep{};
-    Duration on_disk{};
+    Duration disk_wait{};
     bool logged = false;
   } stall;
   std::uint64_t memory_phase = 0;
@@ -158,10 +158,10 @@ struct Watchdog::State {
     const char state = thread_state(loop_stat);
     if (phase.load(std::memory_order_relaxed) != seen) return;
     if (state == 'S') stall.asleep += period;
-    if (state == 'D') stall.on_disk += period;
+    if (state == 'D') stall.disk_wait += period;
     const Duration stalled = loop_cpu() - stall.cpu_at_start + stall.asleep;
     if (stalled >= options.timeout) abort_and_wait(loop, "watchdog: the event loop stalled");
-    if (stalled + stall.on_disk >= options.timeout / 6 && !std::exchange(stall.logged, true)) {
+    if (stalled + stall.disk_wait >= options.timeout / 6 && !std::exchange(stall.logged, true)) {
       dump_thread(loop, "watchdog: the event loop is not responding");
     }
   }
@@ -219,7 +219,7 @@ Watchdog::~Watchdog() {
   if (state_->inspects_steps) steps_have_watchdog = false;
 }
 
-void Watchdog::loop_waits() noexcept { advance_loop_phase(); }
-void Watchdog::loop_runs() noexcept { advance_loop_phase(); }
+void Watchdog::on_iteration_end() noexcept { advance_loop_phase(); }
+void Watchdog::on_iteration_begin() noexcept { advance_loop_phase(); }
 
 }  // namespace skiff

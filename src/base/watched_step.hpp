@@ -1,4 +1,4 @@
-// Shows the watchdog a step on a worker thread. Implemented in watchdog.cpp.
+// Registers a step on a worker thread with the watchdog. Implemented in watchdog.cpp.
 #pragma once
 
 #include <pthread.h>

@@ -14,7 +14,7 @@
 
 namespace skiff {
 
-using namespace std::chrono_literals;  // NOLINT: durations are part of the vocabulary
+using namespace std::chrono_literals;  // NOLINT: duration literals are used everywhere
 
 using Duration = std::chrono::nanoseconds;
 using TimePoint = std::chrono::time_point<std::chrono::steady_clock, Duration>;  // monotonic

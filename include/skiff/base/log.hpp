@@ -1,5 +1,5 @@
-// Structured logging to standard error, one line per entry: `TIME LEVEL component message key=value
-// ...`. Thread-safe.
+// Structured logging to standard error, one line per entry: `TIME LEVEL component: message
+// key=value ...`. Thread-safe.
 #pragma once
 
 #include <functional>

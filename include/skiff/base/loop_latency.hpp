@@ -1,8 +1,8 @@
 // Measures event loop latency. A request, timer or node heartbeat that arrives during an iteration
 // must wait for it to end.
 //
-// An iteration (turn) is the time between two polls of sockets and timers. Measuring costs one
-// clock read where the loop makes a system call anyway, and nothing while idle.
+// An iteration (turn) is the time between two polls of sockets and timers. Measuring costs two
+// clock reads where the loop makes a system call anyway, and nothing while idle.
 #pragma once
 
 #include <array>
@@ -26,8 +26,8 @@ class LoopLatency {
   static Duration longest();
 
   // Hooks that asio.cpp calls around the event loop's blocking poll.
-  static void ended() noexcept;
-  static void began() noexcept;
+  static void on_iteration_end() noexcept;
+  static void on_iteration_begin() noexcept;
 
  private:
   void record(TimePoint now, Duration iteration) noexcept;

@@ -34,7 +34,7 @@ class YieldCounter {
 // Must outlive the tasks that wait in it.
 class Pacer {
  public:
-  // Callers do less work than this without asking, so that ordinary requests never queue.
+  // Callers skip take_turn() for less work than this, so that ordinary requests never queue.
   static constexpr std::size_t kMinWork = 16 * 1024;
 
   // Returns when the current iteration has room for `work`. Callers are served in order.

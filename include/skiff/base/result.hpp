@@ -107,7 +107,8 @@ std::string_view name_of(Code code) noexcept;
 Error annotate(Error error, std::string_view prefix);
 
 // An Error from errno: "what: No such file or directory". ENOENT maps to not_found, EEXIST to
-// already_exists, EACCES/EPERM to forbidden, ENOSPC/EDQUOT to unavailable, the rest to internal.
+// already_exists, EACCES/EPERM to forbidden, ENOSPC/EDQUOT to unavailable, ETIMEDOUT to timeout,
+// the rest to internal.
 Error errno_error(int number, std::string_view what);
 
 }  // namespace skiff

@@ -1,6 +1,6 @@
 // Coroutines and their synchronization primitives. Everything here runs on the single-threaded
-// event loop: it is not thread-safe and needs no locks. BlockingPool is the only way to run work on
-// other threads.
+// event loop: it is not thread-safe and needs no locks. BlockingPool runs work on other threads;
+// see also offload.hpp and isolated_calls.hpp.
 #pragma once
 
 #include <boost/asio/any_io_executor.hpp>

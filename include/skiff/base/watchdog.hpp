@@ -41,8 +41,8 @@ class Watchdog {
   Watchdog& operator=(const Watchdog&) = delete;
 
   // Hooks that asio.cpp calls around the event loop's poll.
-  static void loop_waits() noexcept;
-  static void loop_runs() noexcept;
+  static void on_iteration_end() noexcept;
+  static void on_iteration_begin() noexcept;
 
  private:
   struct State;

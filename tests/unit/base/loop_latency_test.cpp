@@ -14,7 +14,7 @@ TEST_CASE("the longest event loop iteration is measured") {
   {
     const LoopLatency turns(registry);
     asio::post(loop, [] { std::this_thread::sleep_for(20ms); });
-    // After a turn there is another look at the system, if only to find nothing left.
+    // The loop polls again after each iteration, even if no work is left.
     asio::steady_timer timer(loop, 1ms);
     timer.async_wait([](boost::system::error_code) {});
     loop.run();

@@ -99,7 +99,7 @@ TEST_CASE("offload: a step fails if it keeps more memory than its share") {
   CHECK_NOTHROW(twice());
 }
 
-TEST_CASE("offload: while memory is short, a large step is told to try again") {
+TEST_CASE("offload: while memory is short, a large step fails with a retryable error") {
   const std::vector<char> used(24U << 20U, 1);
   MemoryMonitor monitor([&] { return used.size(); });
   CHECK(MemoryMonitor::is_low());

@@ -8,7 +8,7 @@ namespace {
 
 using Leases = std::vector<Shares::Lease>;
 
-// Asks `count` times, and returns the leases, including refused ones.
+// Acquires `count` times, and returns the leases, including refused ones.
 Leases take(Shares& shares, std::string_view tenant, int count, std::size_t amount = 1) {
   Leases leases;
   while (count-- > 0) leases.push_back(shares.acquire(tenant, amount));
@@ -58,7 +58,7 @@ TEST_CASE("the largest holder can replace its own oldest lease") {
   CHECK(states(others[2]) == "+");
 }
 
-TEST_CASE("the holder of a revoked lease is told") {
+TEST_CASE("the holder of a revoked lease is notified") {
   asio::io_context io;
   TaskGroup tasks(io.get_executor());
   Shares::Lease outliving;

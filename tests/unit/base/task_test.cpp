@@ -95,7 +95,7 @@ TEST_CASE("race returns when one task ends, after the other has stopped") {
   VirtualClock clock;
   TaskGroup group(io.get_executor());
   std::vector<std::string> reported;
-  // Says how it came to its end; cleaning up must be over when race() returns.
+  // Records how it ended; its cleanup must be complete when race() returns.
   auto sleep = [&](std::string name, Duration d) -> Task<void> {
     bool whole = false;
     try {
