@@ -1,5 +1,5 @@
 // Autonomous nodes restart their pods without the API server, so the control plane must not replace
-// those pods while the node is silent. See docs/decisions/0031-unattended-nodes.md.
+// those pods while the node is unreachable. See docs/decisions/0031-unattended-nodes.md.
 #pragma once
 
 #include "skiff/api/value.hpp"

@@ -13,8 +13,8 @@ inline constexpr const char* kForwardedFrom = "skiff.io/forwarded-from";
 // number there, and of the Ingress ports, such as {"TCP/81":9081,"http":9080,"https":9443}.
 inline constexpr const char* kForwardedPorts = "skiff.io/forwarded-ports";
 
-// Another annotation of that node: a JSON object with what each port that has another number on the
-// host leads to, such as {"TCP/81":"default/web:81"}.
+// Another annotation of that node: a JSON object with the target of each port that has another
+// number on the host, such as {"TCP/81":"default/web:81"}.
 inline constexpr const char* kForwardedTargets = "skiff.io/forwarded-targets";
 
 }  // namespace skiff::wellknown

@@ -10,7 +10,7 @@ namespace skiff::wellknown {
 
 enum class PullFailure : std::uint8_t {
   other,            // such as a wrong name; it has no note
-  already_present,  // whatever the registry said: the pod could do without it
+  already_present,  // any failure to pull an image that the node already has
   untrusted_registry,
   access_denied,
   registry_unavailable,
