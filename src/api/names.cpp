@@ -13,7 +13,7 @@ constexpr std::size_t kSlots = 4096;
 constexpr std::size_t kListSize = sizeof(kNamePool) - 1;
 constexpr std::size_t kNames = std::count(kNamePool, kNamePool + kListSize, ' ');
 
-// Field sets call "metadata" "f:metadata": with every name written this way, both are in the pool.
+// Each name is stored with the prefix "f:" of field sets, so that both forms are interned.
 constexpr std::size_t kPoolSize = kListSize + 2 * kNames;
 constexpr std::array<char, kPoolSize> kPool = [] {
   std::array<char, kPoolSize> pool{};

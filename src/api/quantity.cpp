@@ -31,7 +31,7 @@ Error format_error() {
                "'^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"};
 }
 
-// Whether `s` looks like a suffix at all, so that the error can tell a wrong one from garbage.
+// Whether `s` looks like a suffix at all, which selects the error message.
 bool looks_like_suffix(std::string_view s) noexcept {
   std::size_t i = 0;
   while (i < s.size() && std::string_view("eEinumkKMGTP").find(s[i]) != std::string_view::npos) ++i;
@@ -75,7 +75,8 @@ UWide power_of_ten(int n) noexcept {
   return p;
 }
 
-// digits * 10^scale * 2^binary, rounded up; `sticky`: a little more than that. Empty on overflow.
+// digits * 10^scale * 2^binary, rounded up; `sticky`: non-zero digits were dropped. Empty on
+// overflow.
 std::optional<Wide> scaled(UWide digits, bool sticky, std::int64_t scale, int binary) noexcept {
   if (digits == 0 && !sticky) return Wide{0};
   for (; scale < -kMaxDigits && digits != 0; ++scale) {
@@ -162,7 +163,7 @@ std::string binary_text(Wide units) {
   return out + kSuffix[power] + "i";
 }
 
-// A quantity's text, taken apart.
+// The parts of a quantity's text.
 struct Parts {
   bool negative = false;
   std::string_view integer_digits;   // digits before the point, without leading zeros
@@ -203,7 +204,7 @@ Result<Parts> split(std::string_view text) {
 
 // Upstream writes some quantities back as they were read, although they are not canonical ("1E3",
 // "1.500", "007"): those it parses on its fast path and takes for canonical by their last digits.
-bool is_canonical_form(const Parts& p) {
+bool keeps_spelling(const Parts& p) {
   const auto integer_digits =
       static_cast<std::int64_t>(std::max<std::size_t>(p.integer_digits.size(), 1));
   const auto fraction_digits = static_cast<std::int64_t>(p.fraction_digits.size());
@@ -246,7 +247,7 @@ Result<Quantity> Quantity::parse(std::string_view text) {
 
 Result<std::string> Quantity::canonicalize(std::string_view text) {
   SKIFF_TRY(const Parts parts, split(text));
-  if (is_canonical_form(parts)) return std::string(text);
+  if (keeps_spelling(parts)) return std::string(text);
   SKIFF_TRY(const Quantity q, parse(text));
   return q.to_string();
 }

@@ -103,7 +103,7 @@ class PatternCache {
   std::size_t bytes_ = 0;
 };
 
-auto& check_cache() {
+auto& verdict_cache() {
   static thread_local PatternCache<RegexVerdict, 4U << 20U> cache;
   return cache;
 }
@@ -186,12 +186,12 @@ bool Regex::partial_match(std::string_view text) const {
 }
 
 RegexVerdict check_regex(std::string_view pattern, RegexUse use) {
-  if (const auto* known = check_cache().find(pattern, use)) return *known;
-  return check_cache().add(pattern, use, compile_and_check(pattern, use), 0);
+  if (const auto* known = verdict_cache().find(pattern, use)) return *known;
+  return verdict_cache().add(pattern, use, compile_and_check(pattern, use), 0);
 }
 
 Task<RegexVerdict> check_regex_offloading(std::string pattern, RegexUse use) {
-  if (const auto* known = check_cache().find(pattern, use)) co_return *known;
+  if (const auto* known = verdict_cache().find(pattern, use)) co_return *known;
   if (is_small_regex(pattern)) {
     co_await yield();
     co_return check_regex(pattern, use);
@@ -201,7 +201,7 @@ Task<RegexVerdict> check_regex_offloading(std::string pattern, RegexUse use) {
     return offload([&] { result = compile_and_check(pattern, use); });
   };
   Task<Result<void>> running = run_offloading("skiff:patterns", std::move(step));
-  if (co_await std::move(running)) check_cache().add(pattern, use, result, 0);
+  if (co_await std::move(running)) verdict_cache().add(pattern, use, result, 0);
   co_return result;
 }
 

@@ -44,7 +44,6 @@ enum class Token : std::uint8_t {
   in,
   not_in,
   open,
-  error,
 };
 
 struct Item {
@@ -81,7 +80,7 @@ class Parser {
   }
 
  private:
-  // `in` and `notin` are ordinary words wherever a key or a value stands.
+  // `in` and `notin` are ordinary identifiers in the position of a key or a value.
   static bool is_value(Token t) noexcept {
     return t == Token::identifier || t == Token::in || t == Token::not_in;
   }

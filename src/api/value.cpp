@@ -380,7 +380,7 @@ bool numbers_equal(const Value& a, const Value& b) noexcept {
 
 using Pairs = std::vector<std::pair<const Value*, const Value*>>;
 
-// Pairs up the members of two objects of equal size; false when a name has no partner.
+// Pairs up the members of two objects of equal size; false if a name is in only one of them.
 bool pair_members(std::span<const Member> a, std::span<const Member> b, Pairs& pairs) {
   constexpr std::size_t kLinear = 32;
   if (a.size() <= kLinear) {

@@ -62,14 +62,14 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
         merge_patch(result, merge);
         SKIFF_ASSERT(result == *patch, "a computed merge patch leads to the document");
       }
-      if (const auto two_way = create_two_way(pod, *doc, *patch)) check_whole(*two_way);
+      if (const auto two_way = create_strategic_patch(pod, *doc, *patch)) check_whole(*two_way);
       break;
     }
     default: {
       const auto current = parse_json(take_line(text));
       if (!current) return 0;
-      check_whole(merge_three_way(*doc, *patch, *current));
-      const auto three_way = strategic_three_way(pod, *doc, *patch, *current);
+      check_whole(create_three_way_merge_patch(*doc, *patch, *current));
+      const auto three_way = create_three_way_strategic_patch(pod, *doc, *patch, *current);
       if (!three_way) return 0;
       check_whole(*three_way);
       result = *current;

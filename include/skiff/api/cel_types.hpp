@@ -46,7 +46,6 @@ struct Type {
 
   // For types derived from a schema: a value's maximum number of characters or elements, and its
   // minimum JSON size in bytes.
-  bool has_size_bounds = false;
   std::uint64_t max_size = 0;
   std::uint64_t min_bytes = 0;
 

@@ -51,13 +51,13 @@ struct CompiledCrd {
 std::vector<ResourcePtr> compile_crd(const Value& document, const ObjectPtr& definition);
 
 // Parses a CRD's schema again, including its descriptions, for publishing.
-Value described_schema(const Resource& custom);
+Value schema_with_descriptions(const Resource& custom);
 
 // Returns the OpenAPI definition name of a custom resource: reversed group, version and kind.
 std::string definition_name(std::string_view group, std::string_view version,
                             std::string_view kind);
 
-// Checks that a CRD schema is structural (KEP-1693) and at most 64 levels deep. Errors are reported
+// Checks that a CRD schema is structural (KEP-2335) and at most 64 levels deep. Errors are reported
 // under `path`, in upstream's wording.
 void validate_custom_schema(const std::string& path, const Value& schema, FieldErrors& errors);
 

@@ -19,7 +19,7 @@ using ResourceList = std::map<std::string, Quantity, std::less<>>;
 ResourceList amounts_of(const Value& list);
 Value to_value(const ResourceList& amounts);
 void add(ResourceList& to, const ResourceList& more);
-void raise(ResourceList& to, const ResourceList& other);  // per-resource maximum
+void merge_max(ResourceList& to, const ResourceList& other);  // per-resource maximum
 
 // Empty for null and for anything that is not a quantity.
 std::optional<Quantity> read_quantity(const Value& value);

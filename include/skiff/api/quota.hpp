@@ -57,9 +57,9 @@ class QuotaTally {
 
   // Stops counting pods that are stuck terminating (their node is gone), so that they do not block
   // new pods. Returns true if used() changed.
-  bool forget_stuck(WallTime now);
-  // Returns the next time at which forget_stuck() should be called.
-  std::optional<WallTime> next_stuck() const;
+  bool release_stuck_pods(WallTime now);
+  // Returns the next time at which release_stuck_pods() should be called.
+  std::optional<WallTime> next_stuck_time() const;
 
   // One entry for each recognized key of spec.hard.
   const ResourceList& used() const noexcept { return used_; }

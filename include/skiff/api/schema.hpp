@@ -66,7 +66,7 @@ struct Field {
   std::span<const std::string_view> enums;      // allowed values; empty: any
   std::string_view format;        // validation format: "dns1123label", "dns1123subdomain",
                                   // "dns1035label", "qualifiedname", "labelvalue", "port", "ip",
-                                  // "cidr"
+                                  // "cidr", "pathsegment", "drivername", "hostname"
   std::string_view default_json;  // default value as JSON; empty: none
   std::string_view gates;         // space-separated feature gates, all needed to store the field
   std::int64_t minimum = INT64_MIN;
@@ -127,8 +127,8 @@ struct Resource {
   std::span<const Subresource> subresources;
   std::span<const Column> columns;
   const Type* type = nullptr;
-  bool is_volatile = false;        // Lease, Event: logged lazily
-  std::string_view storage_group;  // set if served in two groups (Event, HPA)
+  bool is_volatile = false;        // Lease, Event: written to disk lazily
+  std::string_view storage_group;  // differs from `group` for events.k8s.io
   std::string_view storage_version;
   const CompiledCrd* custom = nullptr;  // CRD data; null for built-in kinds
   const Subresource* subresource(std::string_view name) const noexcept;
@@ -145,7 +145,7 @@ class ResourcePtr {
  public:
   ResourcePtr() = default;
   ResourcePtr(const Resource* built_in) noexcept
-      : resource_(built_in) {}  // NOLINT: as pointers are
+      : resource_(built_in) {}  // NOLINT: implicit
   ResourcePtr(const Resource* custom, std::shared_ptr<const void> owner) noexcept
       : resource_(custom), owner_(std::move(owner)) {}
 

@@ -7,7 +7,7 @@
 
 #include "apply/managers.hpp"
 #include "apply/typed.hpp"
-#include "skiff/api/views/meta.hpp"
+#include "skiff/api/editors/meta.hpp"
 
 namespace skiff::api {
 namespace {
@@ -41,8 +41,8 @@ const FieldSet& unowned_fields() {
 // The fields that a write changes, in each API version that managers use.
 class Changes {
  public:
-  Changes(const FieldWrite& write, const Value& live, const Value& now)
-      : write_(write), live_(live), now_(now), ignored_(FieldSet::of(write.ignored)) {}
+  Changes(const FieldWrite& write, const Value& live, const Value& updated)
+      : write_(write), live_(live), updated_(updated), ignored_(FieldSet::of(write.ignored)) {}
 
   // Null when the kind is not served in that version any more.
   const Difference* difference_in(std::string_view api_version) {
@@ -52,10 +52,10 @@ class Changes {
     VersionDifference& s =
         seen_.emplace_back(VersionDifference{std::string(api_version), std::nullopt});
     if (api_version == write_.api_version) {
-      s.difference = compare(live_, now_, Shape::of(*write_.type));
+      s.difference = compare(live_, updated_, Shape::of(*write_.type));
     } else if (const Type* type = write_.versions ? write_.versions->type(api_version) : nullptr) {
       s.difference = compare(write_.versions->convert(live_, api_version),
-                             write_.versions->convert(now_, api_version), Shape::of(*type));
+                             write_.versions->convert(updated_, api_version), Shape::of(*type));
     }
     if (!s.difference) return nullptr;
     s.difference->changed.subtract_trees(ignored_);
@@ -79,7 +79,7 @@ class Changes {
   };
   const FieldWrite& write_;
   const Value& live_;
-  const Value& now_;
+  const Value& updated_;
   FieldSet ignored_;
   std::vector<VersionDifference> seen_;
 };
@@ -376,18 +376,19 @@ void sort_members(Value& v) {
 
 // Updates the last-applied annotation, so that client-side apply keeps working.
 void refresh_last_applied(const Value& config, Value& doc) {
-  Value* metadata = doc.find("metadata");
-  Value* annotations = metadata ? metadata->find("annotations") : nullptr;
-  if (!annotations || (*annotations)[kLastApplied].as_string().empty()) return;
+  if (ObjectView(doc).annotations()[kLastApplied].empty()) return;
   Value applied = config;
-  if (Value* m = applied.find("metadata")) {
-    if (Value* own = m->find("annotations")) own->erase(kLastApplied);
+  if (Value own = ObjectView(applied).annotations().json(); own.erase(kLastApplied)) {
+    // Unlike MapEditor::erase(), this keeps an empty map.
+    const auto metadata = edit<metav1::PartialObjectMetadata>(applied).metadata();
+    metadata.set_annotations(MapView<std::string>(own));
   }
   sort_members(applied);
-  annotations->set(kLastApplied, to_json(applied) + "\n");
+  const auto annotations = edit<metav1::PartialObjectMetadata>(doc).metadata().annotations();
+  annotations.set(kLastApplied, to_json(applied) + "\n");
   std::size_t size = 0;
-  for (const Member& m : annotations->members()) size += m.name.size() + m.value.as_string().size();
-  if (size > kMaxAnnotationsBytes) annotations->erase(kLastApplied);
+  for (const auto [name, value] : annotations.view()) size += name.size() + value.size();
+  if (size > kMaxAnnotationsBytes) annotations.erase(kLastApplied);
 }
 
 // Returns the initial managers for the first apply to an object without managedFields.
@@ -413,20 +414,20 @@ Result<Applied> apply_configuration(const FieldWrite& write, const Value* live,
   if (!managers) return annotate(managers.error(), "failed to decode managed fields");
   if (managers->empty()) *managers = managers_of_untracked(write, before);
   const bool is_kubectl = write.manager == "kubectl";
-  std::optional<Applier> application(std::in_place, write, before, config, *managers);
-  Managers conflicts = application->run(force);
+  std::optional<Applier> applier(std::in_place, write, before, config, *managers);
+  Managers conflicts = applier->run(force);
   if (!conflicts.empty() && is_kubectl) {
     const FieldSet allowed = applied_by_client(write, before);
     for (Manager& m : conflicts) m.fields.subtract(allowed);
     std::erase_if(conflicts, [](const Manager& m) { return m.fields.empty(); });
     if (conflicts.empty()) {
-      application.emplace(write, before, config, *managers);
-      application->run(true);
+      applier.emplace(write, before, config, *managers);
+      applier->run(true);
     }
   }
   if (!conflicts.empty()) return conflict_error(std::move(conflicts));
-  Applied out{std::move(application->document()),
-              write_managers(std::move(application->managers()))};
+  Applied out{std::move(applier->document()),
+              write_managers(std::move(applier->managers()))};
   if (is_kubectl) refresh_last_applied(config, out.document);
   return out;
 }

@@ -51,8 +51,8 @@ int compare_json(std::string_view a, std::string_view b) {
   }
   if (i == shared) return a.size() < b.size() ? -1 : 1;
   if (!quoted) {
-    const int sort = scalar_kind(a[value]) - scalar_kind(b[value]);
-    if (sort != 0) return sort;
+    const int kind_order = scalar_kind(a[value]) - scalar_kind(b[value]);
+    if (kind_order != 0) return kind_order;
     const double difference = number_at(a, value) - number_at(b, value);
     if (scalar_kind(a[value]) == 0 && difference != 0) return difference < 0 ? -1 : 1;
   }
@@ -67,7 +67,7 @@ int compare_steps(std::string_view a, std::string_view b) {
   return a == b ? 0 : compare_json(a.substr(2), b.substr(2));
 }
 
-bool before(const Node& a, const Node& b) { return compare_steps(a.step, b.step) < 0; }
+bool step_less(const Node& a, const Node& b) { return compare_steps(a.step, b.step) < 0; }
 
 Error malformed(std::string_view what, std::string_view step) {
   return Error{Code::bad_request, std::string(what) + ": " + std::string(step)};
@@ -205,8 +205,8 @@ void FieldSet::append(Name step, bool member, FieldSet children) {
 }
 
 void FieldSet::sort() {
-  if (!std::is_sorted(nodes_.begin(), nodes_.end(), before)) {
-    std::stable_sort(nodes_.begin(), nodes_.end(), before);
+  if (!std::is_sorted(nodes_.begin(), nodes_.end(), step_less)) {
+    std::stable_sort(nodes_.begin(), nodes_.end(), step_less);
   }
   std::size_t kept = 0;
   for (std::size_t i = 0; i < nodes_.size(); ++i) {
@@ -253,7 +253,7 @@ void FieldSet::add(FieldSet other) {
   merged.reserve(nodes_.size() + other.nodes_.size());
   std::merge(std::move_iterator(nodes_.begin()), std::move_iterator(nodes_.end()),
              std::move_iterator(other.nodes_.begin()), std::move_iterator(other.nodes_.end()),
-             std::back_inserter(merged), before);
+             std::back_inserter(merged), step_less);
   nodes_ = std::move(merged);
   sort();
 }

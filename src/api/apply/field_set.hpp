@@ -1,6 +1,6 @@
 // The set of field paths that a field manager owns in server-side apply.
 //
-// The set is a tree whose path elements use the fieldsV1 notation: "f:spec" is a field,
+// The set is a tree whose path elements ("steps") use the fieldsV1 notation: "f:spec" is a field,
 // `k:{"name":"web"}` the list item with these keys, `v:"x"` a set element, and "i:3" an item by
 // index. A path can be in the set without its children, and vice versa. Source: FieldsV1 in the API
 // reference; KEP-555.

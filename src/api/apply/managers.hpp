@@ -33,7 +33,7 @@ Result<Managers> read_managers(std::string_view json);
 // last write.
 std::string write_managers(Managers managers);
 
-Manager* find_manager(Managers& managers, const Manager& like);
+Manager* find_manager(Managers& managers, const Manager& identity);
 
 // Keeps at most ten Update managers, merging the oldest into one "ancient-changes" entry per
 // version.

@@ -30,7 +30,7 @@ std::string quoted_keys(const std::vector<std::string_view>& keys) {
   return out + "]";
 }
 
-// Scalars as server-side apply checks them: formats may also be numbers.
+// A string with a format becomes Kind::time, for which server-side apply accepts any scalar.
 Kind kind_of_schema(const Value& schema) {
   const std::string& type = schema["type"].as_string();
   if (type == "object") return Kind::object;

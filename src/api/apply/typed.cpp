@@ -133,8 +133,8 @@ class ListMerger {
   std::vector<Item> config_;
   ItemIndex live_index_;
   ItemIndex config_index_;
-  std::vector<bool> taken_;          // of the configuration's items
-  std::vector<std::size_t> shared_;  // those that the live list has too
+  std::vector<bool> taken_;          // for each item of config_, whether it was merged
+  std::vector<std::size_t> shared_;  // indexes of the items of config_ that are also in live_
   std::size_t next_shared_ = 0;
   std::vector<Value> out_;
 };

@@ -133,16 +133,16 @@ class Checker {
   Error type_error(const Node& n, std::string_view reason) const {
     return error_at(text_, n.at, reason);
   }
-  static ExprInfo make_type(TypePtr type, Range cost) {
+  static ExprInfo make_info(TypePtr type, Range cost) {
     ExprInfo out;
     out.type = std::move(type);
     out.cost = cost;
     return out;
   }
-  static ExprInfo make_type(Kind kind, Range cost) { return make_type(plain_type(kind), cost); }
+  static ExprInfo make_info(Kind kind, Range cost) { return make_info(plain_type(kind), cost); }
 
   Result<ExprInfo> literal(const Node& n) const {
-    ExprInfo out = make_type(kind_of(n.literal), {});
+    ExprInfo out = make_info(kind_of(n.literal), {});
     const bool sized = n.literal.is<std::string>() || n.literal.is<Bytes>();
     out.size = Range::exactly(sized ? size_of(n.literal) : 1);
     if (const auto* i = n.literal.get<std::int64_t>()) out.number = *i;
@@ -158,7 +158,7 @@ class Checker {
     }
     const auto variable = variables_.find(n.text);
     const bool known = variable != variables_.end();
-    ExprInfo out = make_type(known ? variable->second : plain_type(Kind::type), Range::exactly(1));
+    ExprInfo out = make_info(known ? variable->second : plain_type(Kind::type), Range::exactly(1));
     out.path.push_back(n.text);
     return out;
   }
@@ -194,13 +194,13 @@ class Checker {
   Result<ExprInfo> select(const Node& n) {
     SKIFF_TRY(const ExprInfo from, run(*n.children[0]));
     SKIFF_TRY(TypePtr type, field(n, from.type));
-    if (n.type == Node::Type::has) return make_type(Kind::boolean, from.cost);
+    if (n.type == Node::Type::has) return make_info(Kind::boolean, from.cost);
     if (n.optional) {
       if (from.type->kind != Kind::optional) type = optional_type(std::move(type));
-      return make_type(std::move(type), from.cost + Range::exactly(1));
+      return make_info(std::move(type), from.cost + Range::exactly(1));
     }
     const bool has_select_cost = from.type->kind == Kind::map || from.type->kind == Kind::object;
-    ExprInfo out = make_type(std::move(type), from.cost + Range::exactly(has_select_cost ? 1 : 0));
+    ExprInfo out = make_info(std::move(type), from.cost + Range::exactly(has_select_cost ? 1 : 0));
     out.path = child_path(from.path, n.text);
     return out;
   }
@@ -211,7 +211,7 @@ class Checker {
     const CallEstimate call = cost_of_call(function, method, arguments);
     Range cost = call.cost;
     for (const ExprInfo& a : arguments) cost = cost + a.cost;
-    ExprInfo out = make_type(std::move(type), cost);
+    ExprInfo out = make_info(std::move(type), cost);
     out.size = call.size;
     return out;
   }
@@ -286,7 +286,7 @@ class Checker {
     return apply(n, n.text, n.method, std::move(arguments));
   }
 
-  // The one type of all elements; they must not differ.
+  // Checks the type `next` of an element against `all`, the common type so far, or sets that.
   Result<void> unify(const Node& n, const TypePtr& next, TypePtr& all) const {
     if (!all || all->kind == Kind::dyn) {
       all = next;
@@ -298,7 +298,7 @@ class Checker {
   }
 
   Result<ExprInfo> list(const Node& n) {
-    ExprInfo out = make_type(Kind::list, Range::exactly(kListCost));
+    ExprInfo out = make_info(Kind::list, Range::exactly(kListCost));
     TypePtr elements;
     std::optional<Range> size;
     for (std::size_t i = 0; i < n.children.size(); ++i) {
@@ -315,7 +315,7 @@ class Checker {
   }
 
   Result<ExprInfo> map(const Node& n) {
-    ExprInfo out = make_type(Kind::map, Range::exactly(kMapCost));
+    ExprInfo out = make_info(Kind::map, Range::exactly(kMapCost));
     TypePtr keys;
     TypePtr values;
     std::optional<Range> size;
@@ -345,7 +345,7 @@ class Checker {
 
   // Apply configurations and patches: their fields are checked when they are applied.
   Result<ExprInfo> structure(const Node& n) {
-    ExprInfo out = make_type(Kind::dyn, Range::exactly(kStructCost));
+    ExprInfo out = make_info(Kind::dyn, Range::exactly(kStructCost));
     for (std::size_t i = 1; i < n.children.size(); i += 2) {
       SKIFF_TRY(const ExprInfo value, run(*n.children[i]));
       out.cost = out.cost + value.cost;
@@ -359,7 +359,7 @@ class Checker {
     const char* operation = n.type == Node::Type::logical_and ? "&&" : "||";
     SKIFF_TRY(TypePtr type, result_of(n, operation, false, {left, right}));
     const Range cost{left.cost.min, Range::sum(left.cost.max, right.cost.max)};
-    return make_type(std::move(type), cost);
+    return make_info(std::move(type), cost);
   }
 
   Result<ExprInfo> conditional(const Node& n) {
@@ -367,7 +367,7 @@ class Checker {
     SKIFF_TRY(const ExprInfo if_true, run(*n.children[1]));
     SKIFF_TRY(const ExprInfo if_false, run(*n.children[2]));
     SKIFF_TRY(TypePtr type, result_of(n, "?:", false, {condition, if_true, if_false}));
-    ExprInfo out = make_type(std::move(type), condition.cost + (if_true.cost | if_false.cost));
+    ExprInfo out = make_info(std::move(type), condition.cost + (if_true.cost | if_false.cost));
     out.size = if_true.size_or_unknown() | if_false.size_or_unknown();
     if (if_true.element && if_false.element) out.element = *if_true.element | *if_false.element;
     return out;
@@ -443,11 +443,11 @@ class Checker {
                          : type.inner.empty() ? any
                                               : type.inner.front();
     // Element sizes come from the schema; a computed size is only the fallback.
-    ExprInfo value = make_type(values, {});
+    ExprInfo value = make_info(values, {});
     value.path = child_path(range.path, is_list ? "@items" : "@values");
     value.size = size_at(value.path);
     if (!value.size && !is_scalar(*values)) value.size = range.element;
-    ExprInfo key = make_type(keys, {});
+    ExprInfo key = make_info(keys, {});
     key.path = child_path(range.path, is_list ? "@indices" : "@keys");
     if (n.names.size() == 2) {
       locals_.emplace_back(n.names[0], key);
@@ -468,17 +468,17 @@ class Checker {
     if (n.text == "all" || n.text == "exists") {
       const Range step_cost{n.text == "all" ? 3U : 4U,
                             Range::sum(n.text == "all" ? 3 : 4, body.max)};
-      return make_type(Kind::boolean, loop_cost(0, step_cost, 1));
+      return make_info(Kind::boolean, loop_cost(0, step_cost, 1));
     }
     if (n.text.starts_with("exists")) {
-      return make_type(Kind::boolean, loop_cost(0, body + Range{1, 2}, 2));
+      return make_info(Kind::boolean, loop_cost(0, body + Range{1, 2}, 2));
     }
     const bool to_map = n.text.starts_with("transformMap");
     Range step_cost = to_map ? body + Range::exactly(n.text == "transformMap" ? 3 : 2)
                              : body + Range::exactly(2 + kListCost);
     if (n.text == "filter") step_cost = body + Range{1, 3 + kListCost};
     if (bodies.size() == 2) step_cost = bodies.front().cost + (step_cost | Range::exactly(1));
-    ExprInfo out = make_type(to_map ? Kind::map : Kind::list,
+    ExprInfo out = make_info(to_map ? Kind::map : Kind::list,
                              loop_cost(to_map ? kMapCost : kListCost, step_cost, 1));
     out.size = iterations;
     const TypePtr any = plain_type(Kind::dyn);

@@ -71,7 +71,7 @@ const Data& charged(const Data& d) {
 }
 
 // The depth of a container that has `element`.
-int depth_around(const Data& element) {
+int container_depth(const Data& element) {
   constexpr int kMaxValueDepth = 250;
   int depth = 0;
   if (const auto* list = element.get<List>()) depth = list->depth;
@@ -83,13 +83,13 @@ int depth_around(const Data& element) {
 
 Data list_with_schema(std::vector<Data> items, const Value* schema) {
   int depth = 1;
-  for (const Data& item : items) depth = std::max(depth, depth_around(item));
+  for (const Data& item : items) depth = std::max(depth, container_depth(item));
   return Data(List{std::make_shared<const std::vector<Data>>(std::move(items)), schema, depth});
 }
 
 std::shared_ptr<const Data> share(Data d) { return std::make_shared<const Data>(std::move(d)); }
 
-Data by_format(const std::string& text, const std::string& format) {
+Data parse_formatted_string(const std::string& text, const std::string& format) {
   if (format == "duration") {
     if (const auto duration = parse_cel_duration(text)) return Data(*duration);
   } else if (format == "date-time" || format == "date") {
@@ -178,7 +178,7 @@ Data from_json(const Value& value, const Value* schema) {
     case Value::Type::number:
       return Data(value.as_double());
     case Value::Type::string:
-      if (schema) return by_format(value.as_string(), (*schema)["format"].as_string());
+      if (schema) return parse_formatted_string(value.as_string(), (*schema)["format"].as_string());
       return Data(value.as_string());
     default:
       return Data(Json{&value, schema});
@@ -221,15 +221,15 @@ Data make_list(std::vector<Data> items) { return list_with_schema(std::move(item
 Data make_map(std::vector<Entry> entries) {
   int depth = 1;
   for (const Entry& e : entries) {
-    depth = std::max({depth, depth_around(e.key), depth_around(e.value)});
+    depth = std::max({depth, container_depth(e.key), container_depth(e.value)});
   }
   return Data(Map{std::make_shared<const std::vector<Entry>>(std::move(entries)), nullptr, depth});
 }
 Data make_optional(Data value) {
-  const int depth = depth_around(value);
+  const int depth = container_depth(value);
   return Data(Optional{share(std::move(value)), depth});
 }
-Data make_opaque(Opaque item) { return Data(std::make_shared<const Opaque>(std::move(item))); }
+Data make_opaque(Opaque value) { return Data(std::make_shared<const Opaque>(std::move(value))); }
 
 const Opaque* opaque_of(const Data& data, Opaque::Kind kind) {
   const auto* t = data.get<std::shared_ptr<const Opaque>>();

@@ -120,7 +120,7 @@ Value to_json_value(const Data& data);
 Data make_list(std::vector<Data> items);
 Data make_map(std::vector<Entry> entries);
 Data make_optional(Data value);
-Data make_opaque(Opaque item);
+Data make_opaque(Opaque value);
 const Opaque* opaque_of(const Data& data, Opaque::Kind kind);
 
 // For lists and maps, whether computed or part of a document.
@@ -133,7 +133,7 @@ Data concatenate(const Data& a, const Data& b);
 std::vector<Entry> entries_of(const Data& map);
 Entry entry_of(const Data& map, std::size_t index);  // below size_of()
 std::size_t size_of(const Data& data);
-// The value under a key; empty when there is none.
+// The value under a key; null when there is none.
 std::shared_ptr<const Data> lookup(const Data& map, const Data& key);
 // Looks up a field by its escaped CEL name (`__dash__`, `__if__`).
 std::shared_ptr<const Data> lookup_field(const Data& map, const std::string& name);
@@ -148,6 +148,6 @@ std::optional<int> compare(const Data& a, const Data& b);
 std::string type_name(const Data& data);
 
 std::optional<DurationValue> parse_cel_duration(std::string_view text);  // "1h30m", "1.5s"
-std::string format_cel_duration(DurationValue span);                     // "5400s"
+std::string format_cel_duration(DurationValue duration);                 // "5400s"
 
 }  // namespace skiff::api::cel

@@ -25,7 +25,6 @@ constexpr std::uint64_t kMaxCost = 1'000'000;
 TypePtr sized(TypeKind kind, std::uint64_t max_size, std::vector<TypePtr> inner = {}) {
   auto out = std::make_shared<Type>();
   out->kind = kind;
-  out->has_size_bounds = true;
   out->max_size = max_size;
   out->inner = std::move(inner);
   return out;

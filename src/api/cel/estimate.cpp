@@ -15,38 +15,37 @@ constexpr double kMaxFormatLength = 128;
 Range traversal(const Range& size) { return size.times(kTraversal); }
 
 enum class Cost : std::uint8_t {
-  nominal,         // 1
   access,          // an authorizer check
   text,            // one traversal of the first argument
-  text_kept,       // the result has the same length
+  text_transform,       // the same, with a result of similar length
   text_twice,      // one traversal of it and one of the result
   elements,        // one traversal of a list and its strings
   comparison,      // linear in the shorter operand
   pattern,         // a regular expression over a text
-  part,            // a substring search
+  substring_search,
   argument_text,   // one traversal of the second argument
   argument_items,  // each element of the second argument
-  sum,             // of texts and lists
+  concatenation,  // of strings and lists
   replace,
   split,
   join,
   format,
-  list_part,     // a list is made of some elements of the first argument
-  list_deep,     // of those in the lists inside it
-  list_numbers,  // the argument gives the length
-  list_pairs,    // after each element was compared with each other
-  addresses,     // two IP addresses or prefixes, of which one may have to be read
+  list_copy,     // copies elements of the first argument
+  list_flatten,     // copies the elements of nested lists
+  list_range,  // the argument gives the length
+  list_pairs,    // compares all pairs of elements
+  addresses,     // two IP addresses or prefixes, of which one may have to be parsed
 };
 
 const std::unordered_map<std::string_view, Cost>& costs() {
   static const std::unordered_map<std::string_view, Cost> all = {
       {"check", Cost::access},
-      {"url", Cost::text_kept},
-      {"jsonpatch.escapeKey", Cost::text_kept},
-      {"lowerAscii", Cost::text_kept},
-      {"upperAscii", Cost::text_kept},
-      {"substring", Cost::text_kept},
-      {"trim", Cost::text_kept},
+      {"url", Cost::text_transform},
+      {"jsonpatch.escapeKey", Cost::text_transform},
+      {"lowerAscii", Cost::text_transform},
+      {"upperAscii", Cost::text_transform},
+      {"substring", Cost::text_transform},
+      {"trim", Cost::text_transform},
       {"cidr", Cost::text},
       {"ip", Cost::text},
       {"isIP", Cost::text},
@@ -56,8 +55,8 @@ const std::unordered_map<std::string_view, Cost>& costs() {
       {"semver", Cost::text},
       {"isSemver", Cost::text},
       {"format", Cost::text},
-      {"bytes", Cost::text_kept},
-      {"string", Cost::text_kept},
+      {"bytes", Cost::text_transform},
+      {"string", Cost::text_transform},
       {"ip.isCanonical", Cost::text_twice},
       {"isSorted", Cost::elements},
       {"sum", Cost::elements},
@@ -74,19 +73,19 @@ const std::unordered_map<std::string_view, Cost>& costs() {
       {"matches", Cost::pattern},
       {"find", Cost::pattern},
       {"findAll", Cost::pattern},
-      {"contains", Cost::part},
+      {"contains", Cost::substring_search},
       {"startsWith", Cost::argument_text},
       {"endsWith", Cost::argument_text},
       {"in", Cost::argument_items},
-      {"+", Cost::sum},
+      {"+", Cost::concatenation},
       {"replace", Cost::replace},
       {"split", Cost::split},
       {"join", Cost::join},
       {"validate", Cost::format},
-      {"slice", Cost::list_part},
-      {"reverse", Cost::list_part},
-      {"flatten", Cost::list_deep},
-      {"lists.range", Cost::list_numbers},
+      {"slice", Cost::list_copy},
+      {"reverse", Cost::list_copy},
+      {"flatten", Cost::list_flatten},
+      {"lists.range", Cost::list_range},
       {"distinct", Cost::list_pairs},
       {"sort", Cost::list_pairs},
       {"containsIP", Cost::addresses},
@@ -108,13 +107,13 @@ CallEstimate elements(const ExprInfo& range) {
 CallEstimate comparison(std::string_view function, const ExprInfo& a, const ExprInfo& b) {
   const bool text = a.type->kind == Kind::string || a.type->kind == Kind::bytes;
   const bool equality = function == "==" || function == "!=";
-  const bool item = a.type->kind == Kind::object && a.type->fields.empty();
-  if ((!equality && !text) || item) return {Range::exactly(1), {}};
+  const bool is_opaque = a.type->kind == Kind::object && a.type->fields.empty();
+  if ((!equality && !text) || is_opaque) return {Range::exactly(1), {}};
   const std::uint64_t shorter = std::min(a.size_or_unknown().max, b.size_or_unknown().max);
   return {traversal({shorter > 0 ? 1U : 0U, shorter}), {}};
 }
 
-CallEstimate estimate_sum(const ExprInfo& a, const ExprInfo& b) {
+CallEstimate estimate_concatenation(const ExprInfo& a, const ExprInfo& b) {
   const Kind kind = a.type->kind;
   const Range size = a.size_or_unknown() + b.size_or_unknown();
   if (kind == Kind::list) return {Range::exactly(1), size};
@@ -170,7 +169,7 @@ std::uint64_t number_or(std::span<const ExprInfo> a, std::size_t index,
   return static_cast<std::uint64_t>(std::max<std::int64_t>(*a[index].number, 0));
 }
 
-CallEstimate list_part(std::string_view function, std::span<const ExprInfo> a) {
+CallEstimate list_copy(std::string_view function, std::span<const ExprInfo> a) {
   const Range size = a[0].size_or_unknown();
   if (function != "slice") return new_list(size, 1);
   const std::uint64_t begin = number_or(a, 1, 0);
@@ -217,14 +216,12 @@ CallEstimate cost_of_call(std::string_view function, bool method, std::span<cons
   const Range first = a[0].size_or_unknown();
   const Kind kind = a[0].type->kind;
   switch (known->second) {
-    case Cost::nominal:
-      break;
     case Cost::access:
       return {Range::exactly(kAccessCheck), {}};
     case Cost::text:
       if (method && function == "ip") break;  // a CIDR holds its address
       return {traversal(first), {}};
-    case Cost::text_kept: {
+    case Cost::text_transform: {
       const bool conversion = function == "string" || function == "bytes";
       if (conversion && !(kind == Kind::string && function == "bytes") &&
           !(kind == Kind::bytes && function == "string")) {
@@ -246,15 +243,15 @@ CallEstimate cost_of_call(std::string_view function, bool method, std::span<cons
       return {text * a[1].size_or_unknown().times(kPattern),
               finds ? std::optional<Range>({0, first.max}) : std::nullopt};
     }
-    case Cost::part:
+    case Cost::substring_search:
       return {traversal(first) * traversal(a[1].size_or_unknown()), {}};
     case Cost::argument_text:
       return {traversal(a[1].size_or_unknown()), {}};
     case Cost::argument_items:
       if (a[1].type->kind != Kind::list) break;
       return {a[1].size_or_unknown(), {}};
-    case Cost::sum:
-      return estimate_sum(a[0], a[1]);
+    case Cost::concatenation:
+      return estimate_concatenation(a[0], a[1]);
     case Cost::replace:
       return estimate_replace(a);
     case Cost::split: {
@@ -266,13 +263,13 @@ CallEstimate cost_of_call(std::string_view function, bool method, std::span<cons
       return estimate_join(a);
     case Cost::format:
       return {traversal(a[1].size_or_unknown()).times(kMaxFormatLength * kPattern), {}};
-    case Cost::list_part:
+    case Cost::list_copy:
       if (kind == Kind::string) break;
-      return list_part(function, a);
-    case Cost::list_deep:
+      return list_copy(function, a);
+    case Cost::list_flatten:
       return new_list(first,
                       static_cast<double>(a.size() > 1 ? number_or(a, 1, Range::kUnbounded) : 1));
-    case Cost::list_numbers:
+    case Cost::list_range:
       return new_list(Range::exactly(number_or(a, 0, Range::kUnbounded)), 1);
     case Cost::list_pairs:
       return list_pairs(a[0]);

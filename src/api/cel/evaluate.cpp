@@ -155,7 +155,7 @@ class Evaluator {
   }
 
   Result<Data> variable(const std::string& name) {
-    constexpr std::size_t kMaxDepth = 64;  // variables that wait for each other: bounds the stack
+    constexpr std::size_t kMaxDepth = 64;  // of nested variable references; bounds the stack
     const Bindings& bindings = context_.bindings;
     WorkMeter::charge(visible_.size() * sizeof(Variable) / 8);
     const auto at = std::ranges::find(visible_, name, &Variable::name);
@@ -311,7 +311,7 @@ class Evaluator {
     return right ? Result<Data>(no_overload()) : right;
   }
 
-  // Calls `each` with the body's value for every element until it returns false.
+  // Binds the macro's variables to each element in turn, and calls `each` until it returns false.
   template <class F>
   Result<void> for_each(const Node& n, const Data& range, F&& each) {
     const bool has_two_variables = n.names.size() == 2;

@@ -41,7 +41,7 @@ struct FunctionEntry {
   Function function;
 };
 
-// By file. A name may have several rows with different numbers of arguments.
+// The function tables. A name may have several rows with different numbers of arguments.
 std::span<const FunctionEntry> operator_functions();  // operators.cpp
 std::span<const FunctionEntry> text_functions();      // functions_text.cpp
 std::span<const FunctionEntry> list_functions();      // functions_list.cpp

@@ -81,7 +81,7 @@ Result<Data> distinct(EvalContext& context, Arguments a) {
   return make_list(std::move(out));
 }
 
-// Documents are no deeper than their limits allow.
+// Returns false at the cost limit. Recursion is bounded by the depth limit of values.
 bool flatten_into(EvalContext& context, std::vector<Data>& out, const Data& list,
                   std::int64_t depth) {
   for (Data& d : items_of(list)) {

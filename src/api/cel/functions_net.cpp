@@ -15,12 +15,12 @@ using Arguments = std::span<const Data>;
 
 // Quantities
 
-Result<Quantity> amount(const Data& d) {
+Result<Quantity> as_quantity(const Data& d) {
   const Opaque* t = opaque_of(d, Opaque::Kind::quantity);
   if (!t) return no_overload();
   return Quantity::parse(t->text);
 }
-Data quantity_of(const Quantity& q) {
+Data make_quantity(const Quantity& q) {
   return make_opaque({Opaque::Kind::quantity, q.to_string(), {}});
 }
 
@@ -28,7 +28,7 @@ Result<Data> quantity(EvalContext&, Arguments a) {
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
   SKIFF_TRY(const Quantity q, Quantity::parse(*s));
-  return quantity_of(q);
+  return make_quantity(q);
 }
 
 Result<Data> is_quantity(EvalContext&, Arguments a) {
@@ -38,34 +38,34 @@ Result<Data> is_quantity(EvalContext&, Arguments a) {
 }
 
 Result<Data> sign(EvalContext&, Arguments a) {
-  SKIFF_TRY(const Quantity q, amount(a[0]));
+  SKIFF_TRY(const Quantity q, as_quantity(a[0]));
   return Data(std::int64_t{q.zero() ? 0 : q.negative() ? -1 : 1});
 }
 
 Result<Data> is_integer(EvalContext&, Arguments a) {
-  SKIFF_TRY(const Quantity q, amount(a[0]));
+  SKIFF_TRY(const Quantity q, as_quantity(a[0]));
   return Data(Quantity::of(q.value()) == q);
 }
 
 Result<Data> as_integer(EvalContext&, Arguments a) {
-  SKIFF_TRY(const Quantity q, amount(a[0]));
+  SKIFF_TRY(const Quantity q, as_quantity(a[0]));
   if (!(Quantity::of(q.value()) == q)) return evaluation_error("cannot convert value to integer");
   return Data(q.value());
 }
 
 Result<Data> as_float(EvalContext&, Arguments a) {
-  SKIFF_TRY(const Quantity q, amount(a[0]));
+  SKIFF_TRY(const Quantity q, as_quantity(a[0]));
   return Data(q.as_double());
 }
 
 template <bool minus>
-Result<Data> quantity_sum(EvalContext&, Arguments a) {
-  SKIFF_TRY(const Quantity x, amount(a[0]));
+Result<Data> add_or_subtract(EvalContext&, Arguments a) {
+  SKIFF_TRY(const Quantity x, as_quantity(a[0]));
   if (const auto* i = a[1].get<std::int64_t>()) {
-    return quantity_of(minus ? x - Quantity::of(*i) : x + Quantity::of(*i));
+    return make_quantity(minus ? x - Quantity::of(*i) : x + Quantity::of(*i));
   }
-  SKIFF_TRY(const Quantity y, amount(a[1]));
-  return quantity_of(minus ? x - y : x + y);
+  SKIFF_TRY(const Quantity y, as_quantity(a[1]));
+  return make_quantity(minus ? x - y : x + y);
 }
 
 // Versions (semver 2.0)
@@ -140,7 +140,7 @@ std::string normalized(std::string_view text) {
   return out + std::string(text.substr(end));
 }
 
-// The text to read as a version: the first argument, normalized when the second says so.
+// The text to read as a version: the first argument, normalized if the second is true.
 Result<std::string> version_text(Arguments a) {
   const auto* s = a[0].get<std::string>();
   const bool* normalize = a.size() > 1 ? a[1].get<bool>() : nullptr;
@@ -166,24 +166,24 @@ Result<Data> version_number(EvalContext&, Arguments a) {
   return Data(parse_version(t->text)->numbers[index]);
 }
 
-// Quantities and versions are compared by the same names.
+// The comparison methods accept both quantities and versions.
 Result<int> order_of(const Data& a, const Data& b) {
   const Opaque* x = opaque_of(a, Opaque::Kind::semver);
   const Opaque* y = opaque_of(b, Opaque::Kind::semver);
   if (x && y) return compare_versions(*parse_version(x->text), *parse_version(y->text));
-  SKIFF_TRY(const Quantity p, amount(a));
-  SKIFF_TRY(const Quantity q, amount(b));
+  SKIFF_TRY(const Quantity p, as_quantity(a));
+  SKIFF_TRY(const Quantity q, as_quantity(b));
   return p < q ? -1 : q < p ? 1 : 0;
 }
 Result<Data> compare_to(EvalContext&, Arguments a) {
   SKIFF_TRY(const int order, order_of(a[0], a[1]));
   return Data(std::int64_t{order});
 }
-Result<Data> quantity_is_less(EvalContext&, Arguments a) {
+Result<Data> is_less_than(EvalContext&, Arguments a) {
   SKIFF_TRY(const int order, order_of(a[0], a[1]));
   return Data(order < 0);
 }
-Result<Data> quantity_is_greater(EvalContext&, Arguments a) {
+Result<Data> is_greater_than(EvalContext&, Arguments a) {
   SKIFF_TRY(const int order, order_of(a[0], a[1]));
   return Data(order > 0);
 }
@@ -314,7 +314,7 @@ Result<Data> is_cidr(EvalContext&, Arguments a) {
   return Data(parse_cidr(*s).has_value());
 }
 
-std::string text_or(const Data& d, Opaque::Kind kind) {
+std::string string_or_opaque_text(const Data& d, Opaque::Kind kind) {
   if (const auto* s = d.get<std::string>()) return *s;
   const Opaque* t = opaque_of(d, kind);
   return t ? t->text : std::string();
@@ -322,14 +322,14 @@ std::string text_or(const Data& d, Opaque::Kind kind) {
 
 Result<Data> contains_ip(EvalContext&, Arguments a) {
   const Opaque* range = opaque_of(a[0], Opaque::Kind::cidr);
-  const auto address = parse_address(text_or(a[1], Opaque::Kind::ip));
+  const auto address = parse_address(string_or_opaque_text(a[1], Opaque::Kind::ip));
   if (!range || !address) return no_overload();
   return Data(covers(*parse_cidr(range->text), *address));
 }
 
 Result<Data> contains_cidr(EvalContext&, Arguments a) {
   const Opaque* range = opaque_of(a[0], Opaque::Kind::cidr);
-  const auto inner = parse_cidr(text_or(a[1], Opaque::Kind::cidr));
+  const auto inner = parse_cidr(string_or_opaque_text(a[1], Opaque::Kind::cidr));
   if (!range || !inner) return no_overload();
   const auto outer = *parse_cidr(range->text);
   return Data(outer.second <= inner->second && covers(outer, inner->first));
@@ -437,11 +437,11 @@ constexpr FunctionEntry kNetTable[] = {
     {"isInteger", true, 0, 0, is_integer},
     {"asInteger", true, 0, 0, as_integer},
     {"asApproximateFloat", true, 0, 0, as_float},
-    {"add", true, 1, 1, quantity_sum<false>},
-    {"sub", true, 1, 1, quantity_sum<true>},
+    {"add", true, 1, 1, add_or_subtract<false>},
+    {"sub", true, 1, 1, add_or_subtract<true>},
     {"compareTo", true, 1, 1, compare_to},
-    {"isLessThan", true, 1, 1, quantity_is_less},
-    {"isGreaterThan", true, 1, 1, quantity_is_greater},
+    {"isLessThan", true, 1, 1, is_less_than},
+    {"isGreaterThan", true, 1, 1, is_greater_than},
     {"semver", false, 1, 2, semver},
     {"isSemver", false, 1, 2, is_semver},
     {"major", true, 0, 0, version_number<0>},

@@ -19,7 +19,7 @@ constexpr std::chrono::seconds kLastSecond(253'402'300'799);
 Error overflow() { return evaluation_error("integer overflow"); }
 
 Result<Data> equals(EvalContext&, Arguments a) { return Data(equal(a[0], a[1])); }
-Result<Data> differs(EvalContext&, Arguments a) { return Data(!equal(a[0], a[1])); }
+Result<Data> not_equals(EvalContext&, Arguments a) { return Data(!equal(a[0], a[1])); }
 
 template <bool (*test)(int)>
 Result<Data> ordered(EvalContext&, Arguments a) {
@@ -47,7 +47,7 @@ Result<Data> not_(EvalContext&, Arguments a) {
   return Data(!*b);
 }
 
-// Integers of one type, checked; doubles as they are.
+// Applies `checked`, which detects overflow, to integers of one type, and `plain` to doubles.
 template <class Checked, class Plain>
 Result<Data> arithmetic(Arguments a, Checked checked, Plain plain) {
   if (const auto* x = a[0].get<std::int64_t>(), *y = a[1].get<std::int64_t>(); x && y) {
@@ -352,7 +352,7 @@ Result<Data> time_part(EvalContext&, Arguments a) {
 
 constexpr FunctionEntry kOperatorsTable[] = {
     {"==", false, 2, 2, equals},
-    {"!=", false, 2, 2, differs},
+    {"!=", false, 2, 2, not_equals},
     {"<", false, 2, 2, ordered<is_less>},
     {"<=", false, 2, 2, ordered<is_at_most>},
     {">", false, 2, 2, ordered<is_greater>},

@@ -55,12 +55,12 @@ class Parser {
   using Type = Node::Type;
 
   // Tracks the recursion depth, which the input controls.
-  class Level {
+  class DepthGuard {
    public:
-    explicit Level(int& depth) : depth_(depth) { ++depth_; }
-    Level(const Level&) = delete;
-    Level& operator=(const Level&) = delete;
-    ~Level() { --depth_; }
+    explicit DepthGuard(int& depth) : depth_(depth) { ++depth_; }
+    DepthGuard(const DepthGuard&) = delete;
+    DepthGuard& operator=(const DepthGuard&) = delete;
+    ~DepthGuard() { --depth_; }
 
    private:
     int& depth_;
@@ -107,7 +107,7 @@ class Parser {
   }
 
   Result<NodePtr> expression() {
-    const Level level(depth_);
+    const DepthGuard level(depth_);
     if (depth_ > kMaxDepth) return error(current().at, "expression recursion limit exceeded: 64");
     SKIFF_TRY(NodePtr condition, logical_or());
     const std::size_t at = current().at;
@@ -172,7 +172,7 @@ class Parser {
   }
 
   Result<NodePtr> unary() {
-    const Level level(depth_);
+    const DepthGuard level(depth_);
     if (depth_ > kMaxDepth) return error(current().at, "expression recursion limit exceeded: 64");
     const std::size_t at = current().at;
     if (accept("!")) {

@@ -10,7 +10,7 @@ using Kind = Type::Kind;
 struct Row {
   std::string_view name;
   // "(int, int) int" for functions, "string.(string) bool" for methods, with ";" between. A and B
-  // are whatever is given; T is each of the listed types in turn.
+  // are type parameters; T is each of the listed types in turn.
   std::string_view signatures;
   std::string_view each = "";
 };
@@ -182,13 +182,13 @@ constexpr Row kSignaturesTable[] = {
     {"errored", "decision.() bool"},
 };
 
-struct Named {
-  std::string_view word;
+struct TypeKeyword {
+  std::string_view keyword;
   Kind kind;
   std::string_view name = "";  // name of an opaque type
 };
 
-constexpr Named kWords[] = {
+constexpr TypeKeyword kTypeKeywords[] = {
     {"dyn", Kind::dyn},
     {"bool", Kind::boolean},
     {"int", Kind::integer},
@@ -240,12 +240,12 @@ class Reader {
     return out;
   }
   TypePtr type() {
-    const std::string_view word = rest_.substr(0, rest_.find_first_of("(), .;"));
-    rest_.remove_prefix(word.size());
-    if (word == "T") return Reader(each_, "").type();
-    const auto* known = std::find_if(std::begin(kWords), std::end(kWords),
-                                     [&](const Named& n) { return n.word == word; });
-    SKIFF_ASSERT(known != std::end(kWords), "a signature with an unknown type");
+    const std::string_view keyword = rest_.substr(0, rest_.find_first_of("(), .;"));
+    rest_.remove_prefix(keyword.size());
+    if (keyword == "T") return Reader(each_, "").type();
+    const auto* known = std::find_if(std::begin(kTypeKeywords), std::end(kTypeKeywords),
+                                     [&](const TypeKeyword& n) { return n.keyword == keyword; });
+    SKIFF_ASSERT(known != std::end(kTypeKeywords), "a signature with an unknown type");
     auto out = std::make_shared<Type>();
     out->kind = known->kind;
     out->name = known->name;
@@ -271,7 +271,7 @@ class Reader {
 };
 
 // Splits at spaces outside parentheses, so that "map(A, B)" stays whole.
-std::vector<std::string_view> words(std::string_view text) {
+std::vector<std::string_view> split_types(std::string_view text) {
   std::vector<std::string_view> out;
   std::size_t begin = 0;
   int open = 0;
@@ -295,7 +295,7 @@ Table read_table() {
     while (!rest.empty()) {
       const std::string_view one = rest.substr(0, rest.find(';'));
       rest.remove_prefix(std::min(one.size() + 1, rest.size()));
-      for (const std::string_view each : words(row.each)) {
+      for (const std::string_view each : split_types(row.each)) {
         out[std::string(row.name)].push_back(Reader(one, each).signature());
       }
     }

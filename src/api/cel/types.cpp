@@ -21,7 +21,6 @@ constexpr std::uint64_t kDateBytes = 12;
 std::shared_ptr<Type> bounded_type(Kind kind, std::uint64_t max_size, std::uint64_t min_bytes) {
   auto out = std::make_shared<Type>();
   out->kind = kind;
-  out->has_size_bounds = true;
   out->max_size = max_size;
   out->min_bytes = min_bytes;
   return out;

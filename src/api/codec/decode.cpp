@@ -15,7 +15,7 @@
 namespace skiff::api {
 namespace {
 
-constexpr std::size_t kTypicalFields = 64;  // larger structs (custom resources) need an allocation
+constexpr std::size_t kTypicalFields = 64;  // larger structs need an allocation
 
 // The current field path, formatted only on error.
 struct PathFrame {
@@ -153,7 +153,7 @@ std::string cannot_convert(const Value& v, Kind wanted, const std::string& go) {
   }
   if (wanted == Kind::object) return "cannot restore struct from: " + std::string(given);
   const bool text = wanted == Kind::string || wanted == Kind::duration;
-  // Go turns numbers into text as code points, and the converter will not.
+  // The converter has a separate message for conversions that Go allows but it refuses.
   const bool related = text ? v.is_int() : wanted != Kind::boolean && v.is_number();
   if (related) return "cannot convert " + std::string(given) + " to " + go;
   return "unrecognized type: " + (text ? std::string("string") : go);
@@ -212,7 +212,7 @@ class Decoder {
     for (Member& m : members) {
       std::size_t at = index_of(type, m.name, expected);
       if (at == type.fields.size()) {
-        report(m.name, frame);
+        report_unknown_field(m.name, frame);
         continue;
       }
       expected = at + 1;
@@ -260,7 +260,7 @@ class Decoder {
         if (element != Kind::any) item = zero(element, type);
         continue;
       }
-      SKIFF_CHECK(this->element(element, field, type, item, &here));
+      SKIFF_CHECK(this->element(element, type, item, &here));
     }
     return {};
   }
@@ -282,7 +282,7 @@ class Decoder {
       if (f.element_kind == Kind::list) {
         SKIFF_CHECK(list(nullptr, m.value, &here));
       } else {
-        SKIFF_CHECK(element(f.element_kind, &f, f.type, m.value, &here));
+        SKIFF_CHECK(element(f.element_kind, f.type, m.value, &here));
       }
     }
     if (!std::is_sorted(members.begin(), members.end(), by_name))
@@ -290,8 +290,8 @@ class Decoder {
     return {};
   }
 
-  // An element's own type is what messages name, not the list's.
-  Result<void> element(Kind kind, const Field*, const Type* type, Value& v,
+  // Passes no field, so that errors name the element's type and not the list's.
+  Result<void> element(Kind kind, const Type* type, Value& v,
                        const PathFrame* frame) {
     return value(kind, nullptr, type, v, frame);
   }
@@ -356,7 +356,7 @@ class Decoder {
     return Error{Code::bad_request, message + " of type " + go};
   }
 
-  void report(std::string_view name, const PathFrame* frame) {
+  void report_unknown_field(std::string_view name, const PathFrame* frame) {
     if (!can_add_report(unknown_)) return;
     PathFrame here{frame, name, 0, nullptr};
     std::string path;

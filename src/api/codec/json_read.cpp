@@ -22,7 +22,7 @@ constexpr std::size_t kLookahead = 8;  // how far skip_plain() looks
 
 using Stream = rapidjson::InsituStringStream;
 
-// UTF-8 for RapidJSON: checked by the run instead of by the character.
+// A RapidJSON encoding that validates whole runs of UTF-8 instead of single characters.
 struct Utf8 : rapidjson::UTF8<> {
   using UTF8::Encode;
   using UTF8::Validate;
@@ -210,7 +210,7 @@ void Builder::drop_duplicates(std::size_t start) {
   members_.erase(members_.begin() + static_cast<std::ptrdiff_t>(write), members_.end());
 }
 
-// `parents`: how many of the open frames lie around the object that holds `name`.
+// `parents`: the number of open frames that enclose the object that holds `name`.
 void Builder::report_duplicate(std::string_view name, std::size_t parents) {
   if (!can_add_report(duplicates_)) return;
   std::string path;
@@ -246,24 +246,23 @@ bool Builder::number(std::string_view text) {
 }
 
 // `\uXXXX` at `at` as a number; 0 where there is something else.
-unsigned unit_at(std::string_view text, std::size_t at) {
+unsigned utf16_escape_at(std::string_view text, std::size_t at) {
   if (at > text.size() || text.size() - at < 6 || text.substr(at, 2) != "\\u") return 0;
   const char* digits = text.data() + at + 2;
   unsigned unit = 0;
   return std::from_chars(digits, digits + 4, unit, 16).ptr == digits + 4 ? unit : 0;
 }
 
-// RapidJSON refuses the first half of a surrogate pair without the second, Go reads U+FFFD: the
-// same text with that in its place.
+// Replaces each unpaired high surrogate, which RapidJSON rejects, by U+FFFD, as Go does.
 std::string replace_lone_surrogates(std::string_view text) {
   std::string out(text);
   for (std::size_t i = out.find('\\'); i != std::string::npos; i = out.find('\\', i)) {
-    const unsigned unit = unit_at(out, i);
+    const unsigned unit = utf16_escape_at(out, i);
     if (unit < 0xD800 || unit >= 0xDC00) {
       i += 2;
       continue;
     }
-    const unsigned second = unit_at(out, i + 6);
+    const unsigned second = utf16_escape_at(out, i + 6);
     if (second >= 0xDC00 && second < 0xE000) {
       i += 12;
     } else {
@@ -372,7 +371,7 @@ Result<Value> read(std::string_view text, std::size_t max_depth,
   const std::size_t here = stream.Tell();
   if (!result.IsError()) {
     if (here == text.size()) return std::move(builder.root);
-    result.Set(rapidjson::kParseErrorDocumentRootNotSingular, here);  // a zero in the text
+    result.Set(rapidjson::kParseErrorDocumentRootNotSingular, here);  // a NUL byte
   }
   if (result.Code() == rapidjson::kParseErrorStringUnicodeSurrogateInvalid) {
     if (duplicates != nullptr) duplicates->clear();

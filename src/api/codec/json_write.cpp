@@ -194,7 +194,7 @@ char* write_double(char* out, double v) noexcept {
     std::memcpy(out, "null", 4);
     return out + 4;
   }
-  // "-d.ddde+XX": the digits are right, only their layout is Go's.
+  // "-d.ddde+XX": the digits are then rearranged into Go's layout.
   char text[32];
   char* end = std::to_chars(text, text + sizeof text, v, std::chars_format::scientific).ptr;
   char* e = std::find(text, end, 'e');

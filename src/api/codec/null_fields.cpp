@@ -6,6 +6,7 @@
 #include "codec/unset_field.hpp"
 #include "skiff/api/emulation.hpp"
 #include "skiff/api/schema.hpp"
+#include "skiff/api/views/meta.hpp"
 
 namespace skiff::api {
 namespace {
@@ -103,7 +104,8 @@ void for_each_null_field(const NullFields& fields, Value& value, const Visit& vi
 }  // namespace
 
 const NullFields& NullFields::of(const Value& doc) {
-  return per_release<NullFieldTable>().find(doc["apiVersion"].as_string(), doc["kind"].as_string());
+  const metav1::TypeMeta type_meta(doc);
+  return per_release<NullFieldTable>().find(type_meta.api_version(), type_meta.kind());
 }
 
 void NullFields::append_value(std::string& out, std::string_view name, const Value& value) const {

@@ -17,7 +17,7 @@ std::string number_text(const Value& v) {
   return {buffer.data(), end.ptr};
 }
 
-// The layout element at which Go's time.Parse gives up, with the text it saw there.
+// The layout element at which Go's time.Parse fails, and the remaining text.
 std::pair<std::string_view, std::string_view> time_mismatch(std::string_view text) {
   static constexpr std::array<std::string_view, 11> kLayout = {"2006", "-", "01", "-", "02", "T",
                                                                "15",   ":", "04", ":", "05"};

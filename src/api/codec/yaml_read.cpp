@@ -78,7 +78,6 @@ class Reader {
 
   Result<void> handle(const yaml_event_t& event);
   Result<void> open(const yaml_event_t& event, bool is_object);
-  Result<void> close();
   Result<void> scalar(const yaml_event_t& event);
   Result<void> alias(const yaml_event_t& event);
   Result<YamlScalar> resolve(const yaml_event_t& event) const;

@@ -9,8 +9,8 @@
 namespace skiff::api {
 namespace {
 
-bool any_of(std::string_view s, std::initializer_list<std::string_view> words) noexcept {
-  return std::find(words.begin(), words.end(), s) != words.end();
+bool is_one_of(std::string_view s, std::initializer_list<std::string_view> candidates) noexcept {
+  return std::find(candidates.begin(), candidates.end(), s) != candidates.end();
 }
 
 // Consumes between `minimum` and `limit` digits; -1 when there are fewer.
@@ -129,13 +129,13 @@ std::optional<Value> to_number(std::string_view s) noexcept {
 }  // namespace
 
 YamlScalar resolve_yaml(std::string_view text) {
-  if (any_of(text, {"", "~", "null", "Null", "NULL"})) return {YamlTag::null, Value()};
+  if (is_one_of(text, {"", "~", "null", "Null", "NULL"})) return {YamlTag::null, Value()};
   const char c = text[0];
   if (std::string_view("yYnNtTfFoO").find(c) != std::string_view::npos) {
-    if (any_of(text, {"y", "Y", "yes", "Yes", "YES", "true", "True", "TRUE", "on", "On", "ON"})) {
+    if (is_one_of(text, {"y", "Y", "yes", "Yes", "YES", "true", "True", "TRUE", "on", "On", "ON"})) {
       return {YamlTag::boolean, true};
     }
-    if (any_of(text,
+    if (is_one_of(text,
                {"n", "N", "no", "No", "NO", "false", "False", "FALSE", "off", "Off", "OFF"})) {
       return {YamlTag::boolean, false};
     }
@@ -145,13 +145,13 @@ YamlScalar resolve_yaml(std::string_view text) {
   if (c != '+' && c != '-' && c != '.' && !is_digit(c)) return {YamlTag::string, text};
 
   constexpr double kInfinity = std::numeric_limits<double>::infinity();
-  if (any_of(text, {".nan", ".NaN", ".NAN"})) {
+  if (is_one_of(text, {".nan", ".NaN", ".NAN"})) {
     return {YamlTag::number, std::numeric_limits<double>::quiet_NaN()};
   }
-  if (any_of(text, {".inf", ".Inf", ".INF", "+.inf", "+.Inf", "+.INF"})) {
+  if (is_one_of(text, {".inf", ".Inf", ".INF", "+.inf", "+.Inf", "+.INF"})) {
     return {YamlTag::number, kInfinity};
   }
-  if (any_of(text, {"-.inf", "-.Inf", "-.INF"})) return {YamlTag::number, -kInfinity};
+  if (is_one_of(text, {"-.inf", "-.Inf", "-.INF"})) return {YamlTag::number, -kInfinity};
   if (is_timestamp(text)) return {YamlTag::timestamp, text};
 
   std::string plain(text);

@@ -79,7 +79,7 @@ std::string float_text(double v) {
   return whole ? to_json(Value(v)) : go_float_text(v, false);
 }
 
-// NEL, LS and PS: line breaks to YAML 1.1, which only escapes carry through safely.
+// NEL, LS and PS are line breaks in YAML 1.1, and are preserved only if they are escaped.
 bool has_unicode_line_break(std::string_view s) noexcept {
   for (const std::string_view wide : {"\xC2\x85", "\xE2\x80\xA8", "\xE2\x80\xA9"}) {
     if (s.find(wide) != std::string_view::npos) return true;

@@ -235,7 +235,7 @@ std::string definition_name(std::string_view group, std::string_view version,
   return out + std::string(version) + "." + std::string(kind);
 }
 
-Value described_schema(const Resource& custom) {
+Value schema_with_descriptions(const Resource& custom) {
   const ObjectPtr& source = custom.custom->definition;
   if (!source) return *custom.type->schema;
   const auto definition = parse_json(source->json(), {.max_bytes = SIZE_MAX});

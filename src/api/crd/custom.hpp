@@ -1,5 +1,5 @@
 // Shared helpers for processing custom resources with their CRD's structural OpenAPI schema.
-// Schemas are represented as documents.
+// A schema is an unstructured JSON Schema document, whose keywords are looked up by name.
 #pragma once
 
 #include <string>
@@ -21,7 +21,7 @@ inline bool is_embedded(const Value& schema) {
 inline bool is_int_or_string(const Value& schema) {
   return schema["x-kubernetes-int-or-string"].as_bool();
 }
-// The schema of a member: of the property by that name, else that of additional ones; null: none.
+// Returns the schema of the property `name`, else that of additionalProperties, else null.
 const Value* schema_of_member(const Value& schema, std::string_view name);
 
 // api::decode for custom resources: prunes and reports unknown fields, drops non-nullable nulls,
@@ -53,6 +53,6 @@ void validate_list_types(const Value& schema, const Value& doc, const Value* old
                          FieldErrors& errors);
 
 // Whether the distinct patterns in all of a CRD's `versions` are cheap enough to compile together.
-bool has_affordable_patterns(const Value& versions);
+bool patterns_fit_cost_limit(const Value& versions);
 
 }  // namespace skiff::api::custom

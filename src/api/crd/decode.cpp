@@ -1,5 +1,5 @@
-// Prunes and defaults custom resources on write and on read. Semantics: KEP-1693 (structural
-// schemas, pruning, defaulting, nullable).
+// Prunes and defaults custom resources on write and on read. Sources: KEP-2332 (pruning), KEP-575
+// (defaulting).
 #include "crd/custom.hpp"
 #include "field_reports.hpp"
 #include "member_index.hpp"

@@ -6,10 +6,13 @@
 #include "field_path.hpp"
 #include "skiff/api/cel.hpp"
 #include "skiff/api/cel_types.hpp"
+#include "skiff/api/views/apiextensions.hpp"
 
 namespace skiff::api::custom {
 namespace {
 
+using apiextensionsv1::JSONSchemaProps;
+using apiextensionsv1::ValidationRule;
 using cel::Type;
 using cel::TypePtr;
 
@@ -21,7 +24,7 @@ std::uint64_t product(std::uint64_t a, std::uint64_t b) {
   return b != 0 && a > UINT64_MAX / b ? UINT64_MAX : a * b;
 }
 
-std::string cost_exceeded_error(std::string_view what, std::uint64_t cost, std::uint64_t limit) {
+std::string cost_exceeded_message(std::string_view what, std::uint64_t cost, std::uint64_t limit) {
   const double factor = static_cast<double>(cost) / static_cast<double>(limit);
   std::array<char, 64> text{};
   if (factor > 100) {
@@ -47,26 +50,27 @@ class RuleChecker {
   };
 
   void walk(const Path& path, const Value& schema, const WalkFrame& frame) {
-    if (!schema["x-kubernetes-validations"].empty()) rules(path, schema, frame);
-    const std::string& map_type = schema["x-kubernetes-map-type"].as_string();
-    for (const Member& m : schema["properties"].members()) {
+    const JSONSchemaProps props(schema);
+    if (!props.x_kubernetes_validations().empty()) check_schema_rules(path, schema, frame);
+    const std::string& map_type = props.x_kubernetes_map_type();
+    for (const Member& m : props.properties().members()) {
       WalkFrame inner = frame;
       inner.root = is_embedded(m.value);
       if (map_type == "atomic" && inner.uncorrelatable_path.empty())
         inner.uncorrelatable_path = path;
       walk(key(child(path, "properties"), m.name), m.value, inner);
     }
-    if (const Value& values = schema["additionalProperties"]; values.is_object()) {
-      WalkFrame inner = element_frame(frame, schema["maxProperties"]);
+    if (const Value& values = props.additional_properties(); values.is_object()) {
+      WalkFrame inner = element_frame(frame, props.has_max_properties(), props.max_properties());
       inner.root = is_embedded(values);
       if (map_type == "atomic" && inner.uncorrelatable_path.empty())
         inner.uncorrelatable_path = path;
       walk(child(path, "additionalProperties"), values, inner);
     }
-    if (const Value& items = schema["items"]; items.is_object()) {
-      WalkFrame inner = element_frame(frame, schema["maxItems"]);
+    if (const Value& items = props.items(); items.is_object()) {
+      WalkFrame inner = element_frame(frame, props.has_max_items(), props.max_items());
       inner.root = is_embedded(items);
-      const bool correlatable = schema["x-kubernetes-list-type"].as_string() == "map";
+      const bool correlatable = props.x_kubernetes_list_type() == "map";
       if (!correlatable && inner.uncorrelatable_path.empty()) inner.uncorrelatable_path = path;
       walk(child(path, "items"), items, inner);
     }
@@ -83,81 +87,81 @@ class RuleChecker {
                         "OpenAPIv3 schema");
     }
     errors_.forbidden(path,
-                      cost_exceeded_error("x-kubernetes-validations estimated rule cost total for "
+                      cost_exceeded_message("x-kubernetes-validations estimated rule cost total for "
                                           "entire OpenAPIv3 schema",
                                           total_, kSchemaLimit));
   }
 
  private:
-  static WalkFrame element_frame(const WalkFrame& frame, const Value& limit) {
+  static WalkFrame element_frame(const WalkFrame& frame, bool has_limit, std::int64_t limit) {
     WalkFrame out = frame;
-    if (limit.is_null()) {
+    if (!has_limit) {
       out.cardinality.reset();
     } else if (out.cardinality) {
       out.cardinality = product(
-          *out.cardinality, static_cast<std::uint64_t>(std::max<std::int64_t>(limit.as_int(), 0)));
+          *out.cardinality, static_cast<std::uint64_t>(std::max<std::int64_t>(limit, 0)));
     }
     return out;
   }
 
-  void observe(const Path& path, std::uint64_t cost) {
+  void record_cost(const Path& path, std::uint64_t cost) {
     total_ = total_ > UINT64_MAX - cost ? UINT64_MAX : total_ + cost;
     if (cost >= kSchemaLimit / 100) expensive_.emplace_back(path, cost);
   }
 
-  void rules(const Path& path, const Value& schema, const WalkFrame& frame) {
+  void check_schema_rules(const Path& path, const Value& schema, const WalkFrame& frame) {
     const TypePtr self = cel::type_of_schema(schema, frame.root);
     if (!self) return;  // rules on untyped values cannot be checked
     std::size_t index = 0;
-    for (const Value& rule : schema["x-kubernetes-validations"].items()) {
+    for (const ValidationRule rule : JSONSchemaProps(schema).x_kubernetes_validations()) {
       const Path here = at(child(path, "x-kubernetes-validations"), index++);
-      const bool optional = rule["optionalOldSelf"].as_bool();
+      const bool optional = rule.optional_old_self();
       cel::Variables variables{{"self", self}};
       variables.emplace("oldSelf", optional ? cel::optional_type(self) : self);
       const std::uint64_t cardinality =
           frame.cardinality.value_or(kMaxRequestBytes / (self->min_bytes + 1));
       check_rule(child(here, "rule"), rule, variables, cardinality);
-      message(child(here, "messageExpression"), rule, variables);
+      check_message_expression(child(here, "messageExpression"), rule, variables);
       check_old_self(here, rule, frame);
     }
   }
 
-  void check_rule(const Path& path, const Value& rule, const cel::Variables& variables,
+  void check_rule(const Path& path, ValidationRule rule, const cel::Variables& variables,
                   std::uint64_t cardinality) {
-    const auto checked = cel::check(rule["rule"].as_string(), variables);
+    const auto checked = cel::check(rule.rule(), variables);
     if (!checked) {
-      return errors_.invalid(path, rule, "compilation failed: " + checked.error().message);
+      return errors_.invalid(path, rule.json(), "compilation failed: " + checked.error().message);
     }
     if (checked->type->kind != Type::Kind::boolean) {
-      return errors_.invalid(path, rule, "cel expression must evaluate to a bool");
+      return errors_.invalid(path, rule.json(), "cel expression must evaluate to a bool");
     }
     const std::uint64_t cost = product(checked->max_cost, cardinality);
     if (cost > kRuleLimit) {
-      errors_.forbidden(path, cost_exceeded_error("estimated rule cost", cost, kRuleLimit));
+      errors_.forbidden(path, cost_exceeded_message("estimated rule cost", cost, kRuleLimit));
     }
-    observe(path, cost);
+    record_cost(path, cost);
   }
 
-  void message(const Path& path, const Value& rule, const cel::Variables& variables) {
-    const std::string& text = rule["messageExpression"].as_string();
+  void check_message_expression(const Path& path, ValidationRule rule, const cel::Variables& variables) {
+    const std::string& text = rule.message_expression();
     if (text.empty()) return;
     const auto checked = cel::check(text, variables);
     if (!checked) {
-      return errors_.invalid(path, rule,
+      return errors_.invalid(path, rule.json(),
                              "messageExpression compilation failed: " + checked.error().message);
     }
     if (checked->type->kind != Type::Kind::string) {
-      return errors_.invalid(path, rule, "messageExpression must evaluate to a string");
+      return errors_.invalid(path, rule.json(), "messageExpression must evaluate to a string");
     }
     if (checked->max_cost > kRuleLimit) {
-      errors_.forbidden(path, cost_exceeded_error("estimated messageExpression cost",
+      errors_.forbidden(path, cost_exceeded_message("estimated messageExpression cost",
                                                   checked->max_cost, kRuleLimit));
     }
-    observe(path, checked->max_cost);
+    record_cost(path, checked->max_cost);
   }
 
-  void check_old_self(const Path& path, const Value& rule, const WalkFrame& frame) {
-    const std::string& text = rule["rule"].as_string();
+  void check_old_self(const Path& path, ValidationRule rule, const WalkFrame& frame) {
+    const std::string& text = rule.rule();
     const auto program = cel::Program::compile(text, {"self", "oldSelf"});
     if (!program) return;
     if (program->uses("oldSelf")) {
@@ -165,8 +169,8 @@ class RuleChecker {
       errors_.invalid(child(path, "rule"), text,
                       "oldSelf cannot be used on the uncorrelatable portion of the schema within " +
                           frame.uncorrelatable_path);
-    } else if (!rule["optionalOldSelf"].is_null()) {
-      errors_.invalid(child(path, "optionalOldSelf"), rule["optionalOldSelf"],
+    } else if (rule.has_optional_old_self()) {
+      errors_.invalid(child(path, "optionalOldSelf"), rule.optional_old_self(),
                       "may not be set if oldSelf is not used in rule");
     }
   }

@@ -4,12 +4,15 @@
 
 #include "crd/custom.hpp"
 #include "skiff/api/cel.hpp"
+#include "skiff/api/views/apiextensions.hpp"
 #include "skiff/base/step_limit.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::api::custom {
 namespace {
 
+using apiextensionsv1::JSONSchemaProps;
+using apiextensionsv1::ValidationRule;
 using cel::Program;
 
 constexpr std::size_t kMaxPrograms = 8192;
@@ -34,7 +37,7 @@ const Result<Program>& compiled(const std::string& text) {
 }
 
 std::string_view type_of(const Value& schema) {
-  const std::string& type = schema["type"].as_string();
+  const std::string& type = JSONSchemaProps(schema).type();
   return type.empty() ? std::string_view("object") : std::string_view(type);
 }
 
@@ -48,7 +51,7 @@ class RuleWalk {
     if (value.is_null()) return;
     StepLimit::check_time();
     if (old && old->is_null()) old = nullptr;
-    for (const Value& rule : schema["x-kubernetes-validations"].items()) {
+    for (const ValidationRule rule : JSONSchemaProps(schema).x_kubernetes_validations()) {
       if (!budget_exceeded_) check(rule, {schema, value, old, path, unchanged});
     }
     for (const Member& m : value.members()) {
@@ -56,15 +59,15 @@ class RuleWalk {
       if (!known) continue;
       const std::string name(m.name);
       const std::string here =
-          schema["properties"].has(name) ? path + "." + name : path + "[" + name + "]";
+          JSONSchemaProps(schema).properties().contains(name) ? path + "." + name : path + "[" + name + "]";
       walk(*known, m.value, old ? old->find(name) : nullptr, here, unchanged);
     }
-    if (const Value* items = schema.find("items")) {
+    if (const Value& items = JSONSchemaProps(schema).items(); !items.is_null()) {
       unchanged = unchanged || (old && *old == value);
       std::size_t index = 0;
       const OldItemIndex old_items(schema, old);
       for (const Value& item : value.items()) {
-        walk(*items, item, old_items.find(item), path + "[" + std::to_string(index++) + "]",
+        walk(items, item, old_items.find(item), path + "[" + std::to_string(index++) + "]",
              unchanged);
       }
     }
@@ -79,14 +82,14 @@ class RuleWalk {
     bool unchanged;
   };
 
-  void check(const Value& rule, const WalkFrame& at) {
-    const Result<Program>& program = compiled(rule["rule"].as_string());
+  void check(ValidationRule rule, const WalkFrame& at) {
+    const Result<Program>& program = compiled(rule.rule());
     const auto report_error = [&](std::string reason) {
       errors_.invalid(field_path(at.path), type_of(at.schema), std::move(reason));
     };
     if (!program) return report_error("rule compile error: " + program.error().message);
     // Transition rules skip new values unless optionalOldSelf is set.
-    const bool transition = program->uses("oldSelf"), optional = rule["optionalOldSelf"].as_bool();
+    const bool transition = program->uses("oldSelf"), optional = rule.optional_old_self();
     if (transition && !at.old && !optional) return;
     cel::Bindings bindings;
     bindings.schema = &at.schema;
@@ -104,8 +107,8 @@ class RuleWalk {
     errors_.add(cause.reason, std::move(cause.field), std::move(cause.message));
   }
 
-  std::string evaluation_error(const Value& rule, const Error& error) {
-    const std::string name(trim(rule[rule.has("message") ? "message" : "rule"].as_string()));
+  std::string evaluation_error(ValidationRule rule, const Error& error) {
+    const std::string name(trim(rule.message().empty() ? rule.rule() : rule.message()));
     const std::string quoted = "'" + error.message + "': ";
     budget_exceeded_ = error.code == Code::too_large;
     if (budget_exceeded_ && budget_ == 0)
@@ -123,15 +126,15 @@ class RuleWalk {
     return error.message + " evaluating rule: " + name;
   }
 
-  std::string message_of(const Value& rule, const cel::Bindings& bindings) {
-    const std::string& expression = rule["messageExpression"].as_string();
+  std::string message_of(ValidationRule rule, const cel::Bindings& bindings) {
+    const std::string& expression = rule.message_expression();
     if (!expression.empty()) {
       const Result<Program>& program = compiled(expression);
       std::string text = program ? cel::as_message(program->evaluate(bindings, budget_)) : "";
       if (!text.empty()) return text;
     }
-    const std::string message(trim(rule["message"].as_string()));
-    return message.empty() ? "failed rule: " + std::string(trim(rule["rule"].as_string()))
+    const std::string message(trim(rule.message()));
+    return message.empty() ? "failed rule: " + std::string(trim(rule.rule()))
                            : message;
   }
 
@@ -140,14 +143,14 @@ class RuleWalk {
     return path.substr(path.starts_with('.') ? 1 : 0);
   }
 
-  static Cause cause_of(const Value& rule, const WalkFrame& at, const std::string& reason) {
-    Cause out{std::string(rule["reason"].as_string_or("FieldValueInvalid")), "",
-              field_path(at.path + rule["fieldPath"].as_string())};
+  static Cause cause_of(ValidationRule rule, const WalkFrame& at, const std::string& detail) {
+    Cause out{std::string(rule.reason().json().as_string_or("FieldValueInvalid")), "",
+              field_path(at.path + rule.field_path())};
     const std::string value =
         at.value.is_object() || at.value.is_array() ? "" : ": " + to_json(at.value);
-    out.message = "Invalid value" + value + ": " + reason;
-    if (out.reason == "FieldValueRequired") out.message = "Required value: " + reason;
-    if (out.reason == "FieldValueForbidden") out.message = "Forbidden: " + reason;
+    out.message = "Invalid value" + value + ": " + detail;
+    if (out.reason == "FieldValueRequired") out.message = "Required value: " + detail;
+    if (out.reason == "FieldValueForbidden") out.message = "Forbidden: " + detail;
     if (out.reason == "FieldValueDuplicate") out.message = "Duplicate value" + value;
     return out;
   }
@@ -161,10 +164,10 @@ class RuleWalk {
 
 void check_rules(const std::string& path, const Value& rules, FieldErrors& errors) {
   std::size_t index = 0;
-  for (const Value& rule : rules.items()) {
+  for (const ValidationRule rule : ListView<ValidationRule>(rules)) {
     const std::string here = path + "[" + std::to_string(index++) + "]";
-    const std::string& text = rule["rule"].as_string();
-    const std::string& message = rule["message"].as_string();
+    const std::string& text = rule.rule();
+    const std::string& message = rule.message();
     if (text.find_first_not_of(" \t\r\n") == std::string::npos) {
       errors.required(here + ".rule", "rule is not specified");
       continue;
@@ -175,11 +178,11 @@ void check_rules(const std::string& path, const Value& rules, FieldErrors& error
     if (message.find('\n') != std::string::npos) {
       errors.invalid(here + ".message", message, "must not contain line breaks");
     }
-    for (const char* field : {"rule", "messageExpression"}) {
-      const std::string& expression = rule[field].as_string();
+    for (const auto& [field, expression] :
+         {std::pair("rule", text), std::pair("messageExpression", rule.message_expression())}) {
       if (expression.empty()) continue;
       if (const auto& program = compiled(expression); !program) {
-        errors.invalid(here + "." + field, rule, "compilation failed: " + program.error().message);
+        errors.invalid(here + "." + field, rule.json(), "compilation failed: " + program.error().message);
       }
     }
   }

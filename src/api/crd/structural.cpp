@@ -1,4 +1,4 @@
-// Checks that a CRD schema is structural (KEP-1693), so that every field has a known type before
+// Checks that a CRD schema is structural (KEP-2335), so that every field has a known type before
 // any rule runs. Error messages match upstream.
 #include <set>
 
@@ -374,7 +374,7 @@ void collect_patterns(const Value& value, std::set<std::string_view>& out) {
 
 }  // namespace
 
-bool custom::has_affordable_patterns(const Value& versions) {
+bool custom::patterns_fit_cost_limit(const Value& versions) {
   constexpr std::size_t kMaxCost = 10'000'000, kMaxParsingCost = kMaxCost / 4;
   std::set<std::string_view> patterns;
   collect_patterns(versions, patterns);

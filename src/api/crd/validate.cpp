@@ -383,16 +383,16 @@ void report_duplicates(const std::string& path, const std::vector<Value>& keys,
   }
 }
 
-void list_types(const Value& schema, const Value& value, const std::string& path,
+void check_list_types(const Value& schema, const Value& value, const std::string& path,
                 FieldErrors& errors) {
   StepLimit::check_time();
   if (value.is_object()) {
     for (const Member& m : value.members()) {
       const Value* known = schema["properties"].find(m.name);
       if (known) {
-        list_types(*known, m.value, child_path(path, m.name), errors);
+        check_list_types(*known, m.value, child_path(path, m.name), errors);
       } else if (const Value& additional = schema["additionalProperties"]; additional.is_object()) {
-        list_types(additional, m.value, path + "[" + std::string(m.name) + "]", errors);
+        check_list_types(additional, m.value, path + "[" + std::string(m.name) + "]", errors);
       }
     }
     return;
@@ -415,7 +415,7 @@ void list_types(const Value& schema, const Value& value, const std::string& path
   const Value& items = schema["items"];
   std::size_t index = 0;
   for (const Value& item : value.items()) {
-    list_types(items, item, path + "[" + std::to_string(index++) + "]", errors);
+    check_list_types(items, item, path + "[" + std::to_string(index++) + "]", errors);
   }
 }
 
@@ -463,8 +463,8 @@ void validate(const Value& schema, const Value& doc, const Value* old, FieldErro
 void validate_list_types(const Value& schema, const Value& doc, const Value* old,
                          FieldErrors& errors) {
   FieldErrors now, before;
-  list_types(schema, doc, "", now);
-  if (old && !now.empty()) list_types(schema, *old, "", before);
+  check_list_types(schema, doc, "", now);
+  if (old && !now.empty()) check_list_types(schema, *old, "", before);
   if (!before.empty()) return;
   for (const Cause& cause : now.causes()) errors.add(cause.reason, cause.field, cause.message);
 }

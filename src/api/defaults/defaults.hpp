@@ -11,7 +11,8 @@ namespace skiff::api {
 // Sets a field at its position in the encoding order of `type`, and returns the stored value. An
 // editor's setter would append it instead.
 Value& set_field(const Type& type, Value& object, std::string_view name, Value v);
-// Sets the field only if it is absent.
+// Sets the field only if it is unset: absent or, unless it is a Go pointer, empty or zero. A null
+// `v` stands for the schema's default.
 void default_field(const Type& type, Value& object, std::string_view name, Value v);
 // A copy of the map `entries`, sorted by key, with the entries of `defaults` that it lacks.
 Value with_default_entries(MapView<Value> entries, MapView<Value> defaults);

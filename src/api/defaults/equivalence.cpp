@@ -47,7 +47,7 @@ struct Aligner {
       std::size_t index = 0;
       for (Value& item : v.mutable_items()) value(f, f.element_kind, item, reference[index++]);
     } else if (kind == Kind::map && v.is_object()) {
-      std::map<std::string_view, const Value*> by_key;  // Value::find is linear
+      std::map<std::string_view, const Value*> by_key;
       for (const Member& m : reference.members()) by_key.emplace(m.name, &m.value);
       for (Member& m : v.mutable_members()) {
         const auto other = by_key.find(m.name);

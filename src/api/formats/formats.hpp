@@ -35,7 +35,8 @@ ErrorMessages domain_prefixed_path_errors(std::string_view text);  // example.co
 // Whether the valid CIDR `inner` is a smaller range within the valid CIDR `outer`.
 bool is_strict_subnet(std::string_view inner, std::string_view outer);
 ErrorMessages percent_errors(std::string_view text);
-// By the name a schema gives a format ("dns1123label", ...); unknown names accept everything.
+// Checks the format of that name in the schema ("dns1123label", ...); unknown names accept
+// everything.
 ErrorMessages format_errors(std::string_view format, std::string_view text);
 
 enum class AddressFamily : std::uint8_t { none, v4, v6 };

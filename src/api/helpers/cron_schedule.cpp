@@ -79,13 +79,13 @@ Result<std::uint64_t> parse_range(std::string_view text, const Bounds& bounds, b
   if (step == 0)
     return bad_request("step of range should be a positive number: " + std::string(text));
   if (all && step == 1) *any = true;
-  const auto compare = [&](const char* what, unsigned value, const char* relation, unsigned bound) {
+  const auto range_error = [&](const char* what, unsigned value, const char* relation, unsigned bound) {
     return bad_request(std::string(what) + " of range (" + std::to_string(value) + ") " + relation +
                        " (" + std::to_string(bound) + "): " + std::string(text));
   };
-  if (first < bounds.min) return compare("beginning", first, "below minimum", bounds.min);
-  if (last > bounds.max) return compare("end", last, "above maximum", bounds.max);
-  if (first > last) return compare("beginning", first, "beyond end of range", last);
+  if (first < bounds.min) return range_error("beginning", first, "below minimum", bounds.min);
+  if (last > bounds.max) return range_error("end", last, "above maximum", bounds.max);
+  if (first > last) return range_error("beginning", first, "beyond end of range", last);
   std::uint64_t bits = 0;
   for (std::uint64_t i = first; i <= last; i += step) bits |= std::uint64_t{1} << i;
   return bits;

@@ -37,10 +37,10 @@ class ContainerSum {
       } else {
         ResourceList own = with_defaults(read(container.resources()));
         add(own, sidecars);
-        raise(peak, own);
+        merge_max(peak, own);
       }
     }
-    raise(total, peak);
+    merge_max(total, peak);
     return total;
   }
 
@@ -63,8 +63,8 @@ class ContainerSum {
     for (const auto status : statuses) {
       if (status.name() != container.name() || !status.has_resources()) continue;
       ResourceList actual = read(status.resources());
-      if (list_ == List::requests) raise(actual, amounts_of(status.allocated_resources().json()));
-      if (!infeasible_) raise(actual, desired);
+      if (list_ == List::requests) merge_max(actual, amounts_of(status.allocated_resources().json()));
+      if (!infeasible_) merge_max(actual, desired);
       return actual;
     }
     return desired;
@@ -113,7 +113,7 @@ void add(ResourceList& to, const ResourceList& more) {
   }
 }
 
-void raise(ResourceList& to, const ResourceList& other) {
+void merge_max(ResourceList& to, const ResourceList& other) {
   for (const auto& [name, quantity] : other) {
     const auto [at, inserted] = to.emplace(name, quantity);
     if (!inserted && at->second < quantity) at->second = quantity;

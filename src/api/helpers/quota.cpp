@@ -80,7 +80,7 @@ void add_claim(corev1::PersistentVolumeClaim claim, ResourceList& out) {
   if (!storage_class.empty()) out[class_prefix + "persistentvolumeclaims"] = kOne;
   ResourceList storage = amounts_of(claim.spec().resources().requests().json());
   // Include storage allocated by a partially failed expansion.
-  raise(storage, amounts_of(claim.status().allocated_resources().json()));
+  merge_max(storage, amounts_of(claim.status().allocated_resources().json()));
   const auto at = storage.find("storage");
   if (at == storage.end()) return;
   const Quantity bytes = Quantity::of(at->second.value(), at->second.format());
@@ -99,7 +99,7 @@ void add_devices(resourcev1::ResourceClaim claim, ResourceList& out) {
     if (request.has_exactly()) add(out, requested(request.exactly()));
     // Any one subrequest may be chosen, so the largest of each class counts.
     ResourceList largest;
-    for (const auto subrequest : request.first_available()) raise(largest, requested(subrequest));
+    for (const auto subrequest : request.first_available()) merge_max(largest, requested(subrequest));
     add(out, largest);
   }
 }
@@ -118,8 +118,8 @@ bool crosses_namespaces(const Value& pod) {
   return any_crosses(affinity.pod_affinity()) || any_crosses(affinity.pod_anti_affinity());
 }
 
-// Whether one of `names` matches a scope that compares names; without names, whether none does.
-bool selects(const Value& scope, std::string_view name, const std::vector<std::string>& names) {
+// Whether the scope's requirement matches one of `names` or, if there are none, an absent name.
+bool scope_selects(const Value& scope, std::string_view name, const std::vector<std::string>& names) {
   Value expression = scope;  // has an operator and values
   edit<metav1::LabelSelectorRequirement>(expression).set_key(name);
   const auto requirement = LabelSelector::requirement(expression);
@@ -150,7 +150,7 @@ bool in_scope(const GroupResource& kind, const Value& object, const Value& scope
   const Scope name = corev1::ScopedResourceSelectorRequirement(scope).scope_name();
   if (name == Scope::kVolumeAttributesClass) {
     return kind.resource == "persistentvolumeclaims" &&
-           selects(scope, name.str(), attribute_classes(corev1::PersistentVolumeClaim(object)));
+           scope_selects(scope, name.str(), attribute_classes(corev1::PersistentVolumeClaim(object)));
   }
   if (!is_pods(kind)) return false;
   const corev1::Pod pod(object);
@@ -164,7 +164,7 @@ bool in_scope(const GroupResource& kind, const Value& object, const Value& scope
   if (name == Scope::kCrossNamespacePodAffinity) return crosses_namespaces(object);
   if (name != Scope::kPriorityClass) return false;
   const std::string& priority = pod.spec().priority_class_name();
-  return selects(scope, name.str(),
+  return scope_selects(scope, name.str(),
                  priority.empty() ? std::vector<std::string>() : std::vector{priority});
 }
 
@@ -325,7 +325,7 @@ ResourceList QuotaTally::increase(const GroupResource& kind, const Value* before
   return added;
 }
 
-bool QuotaTally::forget_stuck(WallTime now) {
+bool QuotaTally::release_stuck_pods(WallTime now) {
   bool changed = false;
   for (auto& [uid, pod] : terminating_) {
     if (pod.stuck_from >= now) continue;
@@ -339,7 +339,7 @@ bool QuotaTally::forget_stuck(WallTime now) {
   return changed;
 }
 
-std::optional<WallTime> QuotaTally::next_stuck() const {
+std::optional<WallTime> QuotaTally::next_stuck_time() const {
   WallTime first = WallTime::max();
   for (const auto& [uid, pod] : terminating_) first = std::min(first, pod.stuck_from);
   if (first == WallTime::max()) return std::nullopt;

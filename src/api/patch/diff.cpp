@@ -111,9 +111,9 @@ Result<void> diff_lists(const std::string& name, const Value& original, const Va
     if (!modified.empty() && options.changes) patch.set(name, modified);
     return {};
   }
-  SKIFF_TRY(const Elements kind, elements_of(original.items(), modified.items()));
+  SKIFF_TRY(const ElementType kind, element_type_of(original.items(), modified.items()));
   ListDiff diff;
-  if (kind == Elements::maps) {
+  if (kind == ElementType::maps) {
     SKIFF_TRY(diff, diff_maps(original, modified, strategy, options));
   } else {
     diff = diff_scalars(original, modified, options);
@@ -180,11 +180,11 @@ Result<Value> diff_objects(const Value& original, const Value& modified, const T
 }  // namespace
 }  // namespace strategic
 
-Result<Value> create_two_way(const Type& type, const Value& original, const Value& modified) {
+Result<Value> create_strategic_patch(const Type& type, const Value& original, const Value& modified) {
   return strategic::diff_objects(original, modified, &type, {});
 }
 
-Result<Value> strategic_three_way(const Type& type, const Value& original, const Value& modified,
+Result<Value> create_three_way_strategic_patch(const Type& type, const Value& original, const Value& modified,
                                   const Value& current) {
   SKIFF_TRY(Value delta, strategic::diff_objects(current, modified, &type, {.deletions = false}));
   SKIFF_TRY(Value deletions,
@@ -232,7 +232,7 @@ Value create_merge_patch(const Value& original, const Value& modified) {
   return merge_diff(original, modified, true, true);
 }
 
-Value merge_three_way(const Value& original, const Value& modified, const Value& current) {
+Value create_three_way_merge_patch(const Value& original, const Value& modified, const Value& current) {
   Value patch = merge_diff(original, modified, false, true);
   overlay(patch, merge_diff(current, modified, true, false));
   return patch;

@@ -14,7 +14,6 @@ Error expected(std::string_view what, const Value& got) {
   return bad_request("expected a " + std::string(what) + ", but received " + to_json(got));
 }
 
-bool has_prefix(std::string_view name, std::string_view prefix) { return name.starts_with(prefix); }
 
 // The name after the slash of `$setElementOrder/name`.
 Result<std::string> target_of(std::string_view member, std::string_view prefix) {
@@ -61,7 +60,7 @@ bool strip(Value& v, bool drop) {
     if (drop && is_delete(v)) return false;
     std::erase_if(v.mutable_members(), [drop](Member& m) {
       return m.value.is_null() || m.name == kPatch || m.name == kRetainKeys ||
-             has_prefix(m.name, kSetOrder) || has_prefix(m.name, kDeleteFrom) ||
+             m.name.starts_with(kSetOrder) || m.name.starts_with(kDeleteFrom) ||
              !strip(m.value, drop);
     });
   }
@@ -171,7 +170,7 @@ Result<void> Merger::all_members(Value& original, Value& patch, const Type* type
   MemberIndex members(original);
   // Deletions first: an element that the patch both deletes and adds stays.
   for (Member& m : patch.mutable_members()) {
-    if (!has_prefix(m.name, kDeleteFrom)) continue;
+    if (!m.name.starts_with(kDeleteFrom)) continue;
     if (!to_object_) {
       members.member(m.name) = std::move(m.value);
       continue;
@@ -181,7 +180,7 @@ Result<void> Merger::all_members(Value& original, Value& patch, const Type* type
     SKIFF_CHECK(member(members, type, name, std::move(m.value), true));
   }
   for (Member& m : patch.mutable_members()) {
-    if (has_prefix(m.name, kDeleteFrom)) continue;
+    if (m.name.starts_with(kDeleteFrom)) continue;
     SKIFF_CHECK(member(members, type, m.name, std::move(m.value), false));
   }
   return {};
@@ -206,7 +205,7 @@ Result<void> Merger::retain_keys(Value& original, Value& patch) const {
   std::set<std::string_view> kept;
   for (const Value& key : keys.items()) kept.insert(key.as_string());
   for (const Member& m : patch.members()) {
-    if (m.value.is_null() || has_prefix(m.name, kDeleteFrom) || has_prefix(m.name, kSetOrder)) {
+    if (m.value.is_null() || m.name.starts_with(kDeleteFrom) || m.name.starts_with(kSetOrder)) {
       continue;
     }
     if (!kept.contains(m.name)) return bad_request("invalid patch format of retainKeys");
@@ -222,10 +221,10 @@ Result<void> Merger::retain_keys(Value& original, Value& patch) const {
 Result<void> Merger::ordered_lists(Value& original, Value& patch, const Type* type) {
   std::vector<Member> orders;
   for (Member& m : patch.mutable_members()) {
-    if (has_prefix(m.name, kSetOrder)) orders.push_back({m.name, std::move(m.value)});
+    if (m.name.starts_with(kSetOrder)) orders.push_back({m.name, std::move(m.value)});
   }
   std::erase_if(patch.mutable_members(),
-                [](const Member& m) { return has_prefix(m.name, kSetOrder); });
+                [](const Member& m) { return m.name.starts_with(kSetOrder); });
   for (Member& m : orders) {
     if (!to_object_) {
       const Value* other = original.find(m.name);
@@ -313,11 +312,11 @@ Result<Value> Merger::list(Value original, Value patch, const Strategy& strategy
     if (to_object_) strip(patch, false);
     return patch;
   }
-  SKIFF_TRY(const Elements kind, elements_of(original.items(), patch.items()));
-  if (kind == Elements::none) return original;
+  SKIFF_TRY(const ElementType kind, element_type_of(original.items(), patch.items()));
+  if (kind == ElementType::none) return original;
   List merged = std::move(original.mutable_items());
   List elements = std::move(patch.mutable_items());
-  if (kind == Elements::scalars) {
+  if (kind == ElementType::scalars) {
     const Order wanted(elements, "");
     if (deletes && to_object_) {
       std::erase_if(merged, [&](const Value& v) { return wanted.contains(v); });
@@ -338,7 +337,7 @@ Result<Value> Merger::list(Value original, Value patch, const Strategy& strategy
   return arrange(std::move(merged), wanted, live, key);
 }
 
-// Elements with a $patch: `delete` removes the one of the same key, `replace` says that the rest
+// Elements with a $patch: `delete` removes the one of the same key, `replace` means that the rest
 // of the patch is the new list.
 Result<void> Merger::apply_list_directives(List& original, List& patch,
                                            std::string_view merge_key) const {

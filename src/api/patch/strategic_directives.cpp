@@ -20,16 +20,16 @@ Result<Strategy> strategy_of(const Type* type, std::string_view member) {
                   .merge_key = field->merge_key};
 }
 
-Result<Elements> elements_of(std::span<const Value> a, std::span<const Value> b) {
-  Elements found = Elements::none;
+Result<ElementType> element_type_of(std::span<const Value> a, std::span<const Value> b) {
+  ElementType found = ElementType::none;
   Value::Type first = Value::Type::null;
   for (const auto list : {a, b}) {
     for (const Value& v : list) {
       if (v.is_array()) return invalid("lists of lists are not supported");
       const Value::Type type = v.is_number() ? Value::Type::number : v.type();
-      if (found == Elements::none) {
+      if (found == ElementType::none) {
         first = type;
-        found = v.is_object() ? Elements::maps : Elements::scalars;
+        found = v.is_object() ? ElementType::maps : ElementType::scalars;
       } else if (type != first) {
         return invalid("list element types are not identical: " + to_json(v));
       }

@@ -27,12 +27,13 @@ struct Strategy {
   std::string_view merge_key;
 };
 
-// A field of `type` (null: of a map, or of something without schema). Unknown fields are an error.
+// The strategy of a field of `type`, which is null for maps and schemaless values. Unknown fields
+// are an error.
 Result<Strategy> strategy_of(const Type* type, std::string_view member);
 
 // The element type of a list. Mixed types and nested lists are errors.
-enum class Elements : std::uint8_t { none, maps, scalars };
-Result<Elements> elements_of(std::span<const Value> a, std::span<const Value> b);
+enum class ElementType : std::uint8_t { none, maps, scalars };
+Result<ElementType> element_type_of(std::span<const Value> a, std::span<const Value> b);
 
 // The text that identifies an element: its merge key's value, or itself when `merge_key` is empty.
 // Values of different types never have the same text.
@@ -44,7 +45,7 @@ Error missing_merge_key(const Value& element, std::string_view merge_key);
 class Order {
  public:
   Order(std::span<const Value> list, std::string_view merge_key);
-  // Orders by identity, for elements that were merged under `merge_key`.
+  // From the identity() of each element, in order.
   Order(std::vector<std::string> identities, std::string_view merge_key);
   static constexpr std::size_t npos = static_cast<std::size_t>(-1);
   std::size_t index(const Value& element) const;

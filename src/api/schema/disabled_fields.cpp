@@ -13,7 +13,7 @@ bool has_image_volume(const Value& spec) {
   return std::ranges::any_of(corev1::PodSpec(spec).volumes(), &corev1::Volume::has_image);
 }
 
-// The volumes go as a whole, and their mounts with them.
+// Removes the whole volumes, and their mounts.
 void drop_image_volumes(Value& value) {
   const Editor<corev1::PodSpec> spec(value);
   std::set<std::string> names;
@@ -61,8 +61,8 @@ void drop_stop_signal(Value& value) {
   if (container.view().lifecycle().json().empty()) container.clear_lifecycle();
 }
 
-// Features that the attribute gate() of the schema cannot describe, because they are more or less
-// than one field.
+// Features that the attribute gate() of the schema cannot describe, because they do not correspond
+// to exactly one field.
 struct CompoundUse {
   std::string_view type;  // OpenAPI definition name, after "io.k8s.api."
   const char* name;
@@ -149,16 +149,16 @@ std::vector<const FeatureUse*> DisabledFields::drop(const Type& type, Value& doc
   const auto feature = [](const FeatureUse& use) {
     return use.gate.empty() ? std::string_view(use.name) : use.gate;
   };
-  // Searches first, because a mutable walk copies the parts that `doc` shares with other documents.
-  std::set<std::string_view> unwanted;
+  // Searches first, so that `old` is visited only if `doc` uses a disabled feature.
+  std::set<std::string_view> to_drop;
   visit(type, std::as_const(doc),
-        [&](const FeatureUse& use, const Value&) { unwanted.insert(feature(use)); });
-  if (old && !unwanted.empty())
-    visit(type, *old, [&](const FeatureUse& use, const Value&) { unwanted.erase(feature(use)); });
+        [&](const FeatureUse& use, const Value&) { to_drop.insert(feature(use)); });
+  if (old && !to_drop.empty())
+    visit(type, *old, [&](const FeatureUse& use, const Value&) { to_drop.erase(feature(use)); });
   std::vector<const FeatureUse*> dropped;
-  if (unwanted.empty()) return dropped;
+  if (to_drop.empty()) return dropped;
   visit(type, doc, [&](const FeatureUse& use, Value& object) {
-    if (!unwanted.contains(feature(use))) return;
+    if (!to_drop.contains(feature(use))) return;
     use.drop(object);
     if (std::ranges::count(dropped, &use) == 0) dropped.push_back(&use);
   });

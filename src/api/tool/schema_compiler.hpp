@@ -18,12 +18,12 @@ struct SchemaError : std::exception {
   std::string message;
 };
 
-// One line as words. A parenthesis belongs to the word it follows: `map(name kind)` is one word.
+// The tokens of one line. Parentheses belong to the preceding name: `map(name kind)` is one token.
 struct Line {
   std::string file;
   int number = 0;
   bool indented = false;
-  std::vector<std::string> words;
+  std::vector<std::string> tokens;
   std::string text;  // of a `-- description` line
 };
 
@@ -32,7 +32,7 @@ struct Releases {
   int first = 0;
   int last = std::numeric_limits<int>::max();
 
-  bool contain(int minor) const { return first <= minor && minor <= last; }
+  bool contains(int minor) const { return first <= minor && minor <= last; }
 };
 
 struct FieldDef {
@@ -66,8 +66,6 @@ struct SubDef {
   std::string name;
   std::string kind;
   std::string type;  // empty: no document
-  std::string group;
-  std::string version;
   std::vector<std::string> verbs;
   Releases releases = {};
 };
@@ -124,6 +122,6 @@ std::string generate_views(const Schema& schema, const std::string& package);
 std::string generate_editors(const Schema& schema, const std::string& package);
 
 // Splits `a b(c d) "e f"` at spaces outside parentheses and quotes.
-std::vector<std::string> split_words(std::string_view text);
+std::vector<std::string> split_tokens(std::string_view text);
 
 }  // namespace skiff::api::tool

@@ -13,7 +13,7 @@ const std::map<std::string, std::string> kPrimitives = {
     {"quantity", "quantity"},    {"intstr", "int_or_string"}, {"time", "time"},
     {"microtime", "micro_time"}, {"duration", "duration"},    {"any", "any"}};
 
-// A type expression, taken apart.
+// A parsed type expression.
 struct Shape {
   std::string kind;          // enumerator of skiff::api::Kind
   std::string element_kind;  // list and map
@@ -82,7 +82,7 @@ class Generator {
   void add_type(const TypeDef& t) {
     const std::size_t first = field_count_;
     for (const FieldDef& f : t.fields) {
-      if (!f.releases.contain(release_)) continue;
+      if (!f.releases.contains(release_)) continue;
       fields_ += "    " + field(f) + ",\n";
       ++field_count_;
     }
@@ -96,22 +96,22 @@ class Generator {
   }
 
   // Adds a type and the types that it contains in the current release.
-  void reach(const std::string& full, Names& seen) const {
+  void collect_reachable(const std::string& full, Names& seen) const {
     if (!seen.insert(full).second) return;
     for (const FieldDef& f : type_named(full).fields) {
-      if (!f.releases.contain(release_)) continue;
-      if (const Shape s = shape(f.package, f.type, f.where); !s.type.empty()) reach(s.type, seen);
+      if (!f.releases.contains(release_)) continue;
+      if (const Shape s = shape(f.package, f.type, f.where); !s.type.empty()) collect_reachable(s.type, seen);
     }
   }
 
   // Equal for two releases if nothing in the type, or below it, differs between them.
   std::string signature(const std::string& full) const {
     Names contained;
-    reach(full, contained);
+    collect_reachable(full, contained);
     std::string out = full + " ";
     for (const std::string& name : contained) {
       for (const FieldDef& f : type_named(name).fields)
-        out += !f.releases.contain(release_) ? '-' : f.optional_in.contain(release_) ? 'o' : '+';
+        out += !f.releases.contains(release_) ? '-' : f.optional_in.contains(release_) ? 'o' : '+';
     }
     return out;
   }
@@ -120,15 +120,15 @@ class Generator {
   Names used_types() const {
     Names used;
     for (const TypeDef& t : schema_.types)
-      if (t.package == "meta" && t.releases.contain(release_)) reach("meta." + t.name, used);
+      if (t.package == "meta" && t.releases.contains(release_)) collect_reachable("meta." + t.name, used);
     for (const ResourceDef& r : schema_.resources) {
-      if (!r.releases.contain(release_)) continue;
-      reach(schema_.resolve(r.package, r.kind, r.where), used);
+      if (!r.releases.contains(release_)) continue;
+      collect_reachable(schema_.resolve(r.package, r.kind, r.where), used);
       if (schema_.type_index.contains(r.package + "." + r.kind + "List"))
-        reach(r.package + "." + r.kind + "List", used);
+        collect_reachable(r.package + "." + r.kind + "List", used);
       for (const SubDef& s : r.subresources)
-        if (!s.type.empty() && s.releases.contain(release_))
-          reach(schema_.resolve(r.package, s.type, r.where), used);
+        if (!s.type.empty() && s.releases.contains(release_))
+          collect_reachable(schema_.resolve(r.package, s.type, r.where), used);
     }
     return used;
   }
@@ -156,7 +156,7 @@ class Generator {
     return {"object", "", full, ""};
   }
 
-  // A span over strings of the pool; equal lists share their place.
+  // A span over strings of the pool; equal lists are stored once.
   std::string string_span(const std::vector<std::string>& list) {
     if (list.empty()) return "{}";
     auto [it, inserted] = spans_.emplace(list, strings_.size());
@@ -185,7 +185,7 @@ class Generator {
     if (a.contains("immutable")) out += ", .immutable = true";
     if (f.pointer) out += ", .has_pointer = true";
     if (f.always) out += ", .always = true";
-    if (a.contains("optional") && f.optional_in.contain(release_)) out += ", .optional = true";
+    if (a.contains("optional") && f.optional_in.contains(release_)) out += ", .optional = true";
     for (const std::string flag : {"atomic", "granular", "replace", "unchecked", "removed"})
       if (a.contains(flag)) out += ", ." + flag + " = true";
     if (f.number) out += ", .number = " + std::to_string(f.number);
@@ -194,7 +194,7 @@ class Generator {
              std::to_string(f.embedded_in[1]) + "}";
     if (a.contains("set")) out += ", .list_type = ListType::set";
     if (a.contains("map"))
-      out += ", .list_type = ListType::map, .list_keys = " + string_span(split_words(a.at("map")));
+      out += ", .list_type = ListType::map, .list_keys = " + string_span(split_tokens(a.at("map")));
     out += text(".merge_key", value("merge"));
     if (a.contains("merge")) out += ", .merge = true";
     if (a.contains("retain-keys")) out += ", .retain_keys = true";
@@ -244,14 +244,14 @@ class Generator {
     std::string subs, columns, resources;
     std::size_t sub_count = 0, column_count = 0;
     for (const ResourceDef& r : schema_.resources) {
-      if (!r.releases.contain(release_)) continue;
+      if (!r.releases.contains(release_)) continue;
       const Package& p = schema_.packages.at(r.package);
       auto value = [&](const char* name, std::string fallback) {
         return r.attributes.contains(name) ? r.attributes.at(name) : fallback;
       };
       const std::size_t first_sub = sub_count;
       for (const SubDef& s : r.subresources) {
-        if (!s.releases.contain(release_)) continue;
+        if (!s.releases.contains(release_)) continue;
         subresource(r, s, subs);
         ++sub_count;
       }
@@ -261,14 +261,14 @@ class Generator {
       std::string singular = r.kind;
       std::transform(singular.begin(), singular.end(), singular.begin(),
                      [](unsigned char ch) { return static_cast<char>(std::tolower(ch)); });
-      auto stored = split_words(value("stored", p.group + " " + p.version));
+      auto stored = split_tokens(value("stored", p.group + " " + p.version));
       resources +=
           "    {" + literal(group_name(p.group)) + ", " + literal(p.version) + ", " +
           literal(r.plural) + ", " + literal(value("singular", singular)) + ", " + literal(r.kind) +
           ", " + (r.namespaced ? "true" : "false") + ", " +
-          string_span(split_words(value("short", ""))) + ", " +
-          string_span(split_words(value("categories", ""))) + ", " +
-          verb_bits(split_words(value(
+          string_span(split_tokens(value("short", ""))) + ", " +
+          string_span(split_tokens(value("categories", ""))) + ", " +
+          verb_bits(split_tokens(value(
                         "verbs", "create delete deletecollection get list patch update watch")),
                     r.where) +
           ", " + slice("kSubresources", first_sub, sub_count - first_sub) + ", " +

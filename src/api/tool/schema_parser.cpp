@@ -11,7 +11,7 @@ namespace {
   throw SchemaError(where + ": " + what);
 }
 
-// Attributes a field may carry; anything else is a typing error.
+// The valid attributes of a field.
 const std::set<std::string> kFieldAttributes = {
     "map",      "set",       "atomic",    "merge", "retain-keys", "required",
     "default",  "immutable", "min",       "max",   "format",      "optional",
@@ -19,16 +19,16 @@ const std::set<std::string> kFieldAttributes = {
 const std::set<std::string> kResourceAttributes = {"singular", "short",    "categories",
                                                    "verbs",    "volatile", "stored"};
 
-std::pair<std::string, std::string> split_attribute(const std::string& word) {
-  auto open = word.find('(');
-  if (open == std::string::npos || word.back() != ')') return {word, ""};
-  return {word.substr(0, open), word.substr(open + 1, word.size() - open - 2)};
+std::pair<std::string, std::string> split_attribute(const std::string& token) {
+  auto open = token.find('(');
+  if (open == std::string::npos || token.back() != ')') return {token, ""};
+  return {token.substr(0, open), token.substr(open + 1, token.size() - open - 2)};
 }
 
-std::string unquote(const std::string& word) {
-  if (word.size() >= 2 && word.front() == '"' && word.back() == '"')
-    return word.substr(1, word.size() - 2);
-  return word;
+std::string unquote(const std::string& token) {
+  if (token.size() >= 2 && token.front() == '"' && token.back() == '"')
+    return token.substr(1, token.size() - 2);
+  return token;
 }
 
 std::vector<Line> read_lines(const std::string& path) {
@@ -52,7 +52,7 @@ std::vector<Line> read_lines(const std::string& path) {
     if (text.compare(start, 3, "-- ") == 0) {
       line.text = text.substr(start + 3);
     } else {
-      line.words = split_words(text);
+      line.tokens = split_tokens(text);
     }
     lines.push_back(std::move(line));
   }
@@ -74,14 +74,14 @@ class Parser {
       } else if (line.indented) {
         member(line);
       } else {
-        top(line);
+        declaration(line);
       }
     }
   }
 
  private:
-  void top(const Line& line) {
-    const auto& w = line.words;
+  void declaration(const Line& line) {
+    const auto& w = line.tokens;
     type_ = nullptr;
     resource_ = nullptr;
     description_ = nullptr;
@@ -103,9 +103,9 @@ class Parser {
     return std::stoi(release.substr(2));
   }
 
-  // Applies `word` if it is `since(RELEASE)` or `until(RELEASE)`.
-  bool limit(Releases& releases, const std::string& word) const {
-    const auto [name, value] = split_attribute(word);
+  // Applies `token` if it is `since(RELEASE)` or `until(RELEASE)`.
+  bool parse_release_bound(Releases& releases, const std::string& token) const {
+    const auto [name, value] = split_attribute(token);
     if (name != "since" && name != "until") return false;
     (name == "since" ? releases.first : releases.last) = minor_version(value);
     return true;
@@ -132,7 +132,7 @@ class Parser {
   void type(const std::vector<std::string>& w) {
     TypeDef t{package_, w[1], false, "", {}, where_};
     for (std::size_t i = 2; i < w.size(); ++i) {
-      if (limit(t.releases, w[i])) continue;
+      if (parse_release_bound(t.releases, w[i])) continue;
       if (w[i] != "atomic") fail(where_, "unknown: " + w[i]);
       t.atomic = true;
     }
@@ -148,7 +148,7 @@ class Parser {
       fail(where_, "write `resource PLURAL KIND namespaced|cluster ...`");
     ResourceDef r{package_, w[1], w[2], w[3] == "namespaced", {}, {}, {}, where_};
     for (std::size_t i = 4; i < w.size(); ++i) {
-      if (limit(r.releases, w[i])) continue;
+      if (parse_release_bound(r.releases, w[i])) continue;
       auto attribute = split_attribute(w[i]);
       if (!kResourceAttributes.contains(attribute.first)) fail(where_, "unknown: " + w[i]);
       r.attributes.insert(std::move(attribute));
@@ -158,7 +158,7 @@ class Parser {
   }
 
   void member(const Line& line) {
-    const auto& w = line.words;
+    const auto& w = line.tokens;
     if (type_) return field(w);
     if (resource_ && w[0] == "sub" && w.size() >= 4) return subresource(w);
     if (resource_ && w[0] == "column" && w.size() >= 3) return column(w);
@@ -180,11 +180,11 @@ class Parser {
         f.number = std::stoi(w[i].substr(1));
         continue;
       }
-      if (limit(f.releases, w[i])) continue;
+      if (parse_release_bound(f.releases, w[i])) continue;
       auto attribute = split_attribute(w[i]);
       if (!kFieldAttributes.contains(attribute.first)) fail(where_, "unknown: " + w[i]);
       if (attribute.first == "optional" && !attribute.second.empty() &&
-          !limit(f.optional_in, attribute.second)) {
+          !parse_release_bound(f.optional_in, attribute.second)) {
         fail(where_, "unknown: " + w[i]);
       }
       f.attributes.insert(std::move(attribute));
@@ -202,9 +202,9 @@ class Parser {
   }
 
   void subresource(const std::vector<std::string>& w) {
-    SubDef s{w[1], w[2], w[2], "", "", {}};
+    SubDef s{w[1], w[2], w[2], {}};
     for (std::size_t i = 3; i < w.size(); ++i)
-      if (!limit(s.releases, w[i])) s.verbs.push_back(w[i]);
+      if (!parse_release_bound(s.releases, w[i])) s.verbs.push_back(w[i]);
     if (s.kind[0] == '=') {
       s.kind.erase(0, 1);
       s.type.clear();
@@ -281,9 +281,9 @@ void add_list_type(Schema& schema, const ResourceDef& r) {
 
 }  // namespace
 
-std::vector<std::string> split_words(std::string_view text) {
-  std::vector<std::string> words;
-  std::string word;
+std::vector<std::string> split_tokens(std::string_view text) {
+  std::vector<std::string> tokens;
+  std::string token;
   int depth = 0;
   bool quoted = false;
   for (char c : text) {
@@ -291,14 +291,14 @@ std::vector<std::string> split_words(std::string_view text) {
     if (!quoted && c == '(') ++depth;
     if (!quoted && c == ')') --depth;
     if (c == ' ' && depth == 0 && !quoted) {
-      if (!word.empty()) words.push_back(std::move(word));
-      word.clear();
+      if (!token.empty()) tokens.push_back(std::move(token));
+      token.clear();
     } else {
-      word += c;
+      token += c;
     }
   }
-  if (!word.empty()) words.push_back(std::move(word));
-  return words;
+  if (!token.empty()) tokens.push_back(std::move(token));
+  return tokens;
 }
 
 std::string Schema::resolve(const std::string& package, const std::string& name,
@@ -316,7 +316,6 @@ Schema parse(const std::vector<std::string>& files) {
 }
 
 void expand(Schema& schema) {
-  std::set<std::string> inlined;
   std::vector<std::vector<FieldDef>> flat;
   for (const TypeDef& t : schema.types) flat.push_back(flatten(schema, t, {}));
   for (std::size_t i = 0; i < flat.size(); ++i) schema.types[i].fields = std::move(flat[i]);

@@ -8,11 +8,11 @@ import struct
 import sys
 
 SINCE = 1_704_067_200  # 2024-01-01; earlier transitions are not needed
-HEADER = struct.Struct(">4sc15x6L")  # counts: is UTC, is standard, leap seconds, transitions, types, letters
+HEADER = struct.Struct(">4sc15x6L")  # counts: is UTC, is standard, leap seconds, transitions, types, chars
 
 
-def block(transitions, types, footer):
-    """One TZif file: the part for old readers is empty."""
+def encode_tzif(transitions, types, footer):
+    """Returns a TZif file with an empty version 1 data block."""
     head = HEADER.pack(b"TZif", b"2", 0, 0, 0, 0, 1, 1) + bytes(7)
     body = HEADER.pack(b"TZif", b"2", 0, 0, 0, len(transitions), len(types), 1)
     body += b"".join(struct.pack(">q", at) for at, _ in transitions) + bytes(t for _, t in transitions)
@@ -20,23 +20,23 @@ def block(transitions, types, footer):
     return head + body + b"\n" + footer + b"\n"
 
 
-def shortened(data):
-    """The file without its past; None when it is too old a format."""
-    magic, version, is_utc, is_standard, leaps, times, kinds, letters = HEADER.unpack_from(data)
+def drop_old_transitions(data):
+    """Returns the file without the transitions up to SINCE, or None if it has version 1."""
+    magic, version, is_utc, is_standard, leaps, times, kinds, chars = HEADER.unpack_from(data)
     if magic != b"TZif" or version == b"\0":
         return None
-    at = HEADER.size + times * 5 + kinds * 6 + letters + leaps * 8 + is_standard + is_utc
-    _, _, is_utc, is_standard, leaps, times, kinds, letters = HEADER.unpack_from(data, at)
+    at = HEADER.size + times * 5 + kinds * 6 + chars + leaps * 8 + is_standard + is_utc
+    _, _, is_utc, is_standard, leaps, times, kinds, chars = HEADER.unpack_from(data, at)
     at += HEADER.size
-    whens = struct.unpack_from(f">{times}q", data, at)
-    which = data[at + times * 8 : at + times * 9]
+    transition_times = struct.unpack_from(f">{times}q", data, at)
+    type_indexes = data[at + times * 8 : at + times * 9]
     at += times * 9
     offsets = [struct.unpack_from(">l", data, at + i * 6)[0] for i in range(kinds)]
-    footer = data[at + kinds * 6 + letters + leaps * 12 + is_standard + is_utc :].split(b"\n")[1]
-    past = [offsets[k] for when, k in zip(whens, which) if when <= SINCE]
-    coming = [(when, offsets[k]) for when, k in zip(whens, which) if when > SINCE]
-    types = list(dict.fromkeys([past[-1] if past else offsets[0]] + [offset for _, offset in coming]))
-    return block([(when, types.index(offset)) for when, offset in coming], types, footer)
+    footer = data[at + kinds * 6 + chars + leaps * 12 + is_standard + is_utc :].split(b"\n")[1]
+    past = [offsets[k] for when, k in zip(transition_times, type_indexes) if when <= SINCE]
+    future = [(when, offsets[k]) for when, k in zip(transition_times, type_indexes) if when > SINCE]
+    types = list(dict.fromkeys([past[-1] if past else offsets[0]] + [offset for _, offset in future]))
+    return encode_tzif([(when, types.index(offset)) for when, offset in future], types, footer)
 
 
 def literal(data):
@@ -52,7 +52,7 @@ def main():
         if name.split("/")[0] in ("posix", "right", "localtime", "posixrules"):
             continue
         data = path.read_bytes()
-        small = shortened(data) if data.startswith(b"TZif") else None
+        small = drop_old_transitions(data) if data.startswith(b"TZif") else None
         if small:
             zones[name] = small
     if "Europe/Berlin" not in zones:

@@ -174,7 +174,7 @@ class PolicyExpressions {
   cel::Variables types_;
 };
 
-// What both kinds of policy have. `names` are the kind's own CEL variables.
+// Checks the fields that both kinds of policy have. `names` are the kind's own CEL variables.
 PolicyExpressions check_policy(const Subject& s, std::set<std::string> names) {
   const auto spec = admissionregistrationv1::ValidatingAdmissionPolicy(s.doc).spec();
   names.insert(request_variables().begin(), request_variables().end());

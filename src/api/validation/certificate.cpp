@@ -91,7 +91,7 @@ void check_trust_bundle(const Subject& s) {
   check_max_bytes(s.errors, "spec.trustBundle", bundle.spec().trust_bundle(), kMaxBundleBytes);
 }
 
-void check_pod_request(const Subject& s) {
+void check_pod_certificate_request(const Subject& s) {
   constexpr std::size_t kMaxUid = 128, kMaxRequestBytes = 10 * 1024;
   const auto spec = certificatesv1::PodCertificateRequest(s.doc).spec();
   if (s.old) {
@@ -118,8 +118,8 @@ void check_pod_request(const Subject& s) {
   check_max_bytes(s.errors, "spec.stubPKCS10Request", *request, kMaxRequestBytes);
 }
 
-// A signer answers once, with exactly one condition.
-void check_pod_request_status(const Subject& s) {
+// A signer sets the status once, with exactly one condition.
+void check_pod_certificate_request_status(const Subject& s) {
   constexpr std::size_t kMaxChainBytes = 100 * 1024;
   const auto status = certificatesv1::PodCertificateRequest(s.doc).status();
   const auto old = certificatesv1::PodCertificateRequest(s.before()).status();
@@ -145,8 +145,8 @@ void check_pod_request_status(const Subject& s) {
 
 constexpr KindRule kCertificateRules[] = {
     {"io.k8s.api.certificates.v1.ClusterTrustBundle", check_trust_bundle},
-    {"io.k8s.api.certificates.v1.PodCertificateRequest", check_pod_request},
-    {"io.k8s.api.certificates.v1.PodCertificateRequest", check_pod_request_status, true},
+    {"io.k8s.api.certificates.v1.PodCertificateRequest", check_pod_certificate_request},
+    {"io.k8s.api.certificates.v1.PodCertificateRequest", check_pod_certificate_request_status, true},
     {"io.k8s.api.certificates.v1.CertificateSigningRequest", check_signing_request},
     {"io.k8s.api.certificates.v1.CertificateSigningRequest", check_signing_request_status, true},
 };

@@ -1,4 +1,4 @@
-// Validates ConfigMap, Secret, ServiceAccount, LimitRange, ResourceQuota.
+// Validates ConfigMap, Secret, LimitRange and ResourceQuota.
 #include <set>
 #include "skiff/api/quantity.hpp"
 #include "skiff/base/text.hpp"

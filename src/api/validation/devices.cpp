@@ -95,7 +95,7 @@ void check_request(FieldErrors& errors, const Path& path, resourcev1::DeviceRequ
       check_text(errors, child(here, "name"), subrequest.name(), dns1123_label_errors);
     check_request_spec(errors, here, subrequest);
   };
-  validate_unique(errors, child(path, "firstAvailable"), subrequests, kMaxSubrequests,
+  validate_set(errors, child(path, "firstAvailable"), subrequests, kMaxSubrequests,
                   &resourcev1::DeviceSubRequest::name, check_subrequest);
 }
 
@@ -112,7 +112,7 @@ std::set<std::string> request_names(resourcev1::DeviceClaim devices) {
 
 void check_request_refs(FieldErrors& errors, const Path& path, ListView<std::string> refs,
                         const std::set<std::string>& known) {
-  validate_unique(errors, path, refs, kMaxRequests, std::identity(),
+  validate_set(errors, path, refs, kMaxRequests, std::identity(),
                   [&](const Path& here, const std::string& ref) {
                     if (!known.contains(ref)) errors.invalid(here, ref, kRequestRef);
                   });
@@ -168,7 +168,7 @@ void check_configs(FieldErrors& errors, const Path& path, ListView<Config> confi
 void check_claim_spec(FieldErrors& errors, const Path& path, resourcev1::ResourceClaimSpec spec) {
   const resourcev1::DeviceClaim devices = spec.devices();
   const std::set<std::string> known = request_names(devices);
-  validate_unique(errors, child(path, "devices.requests"), devices.requests(), kMaxRequests,
+  validate_set(errors, child(path, "devices.requests"), devices.requests(), kMaxRequests,
                   &resourcev1::DeviceRequest::name,
                   [&](const Path& here, auto request) { check_request(errors, here, request); });
   const Path constraints = child(path, "devices.constraints");
@@ -224,7 +224,7 @@ void check_reserved_for(FieldErrors& errors, resourcev1::ResourceClaim claim,
   using Consumer = resourcev1::ResourceClaimConsumerReference;
   const Path path = "status.reservedFor";
   const auto consumers = claim.status().reserved_for();
-  validate_unique(errors, path, consumers, kMaxReservedFor, &Consumer::uid,
+  validate_set(errors, path, consumers, kMaxReservedFor, &Consumer::uid,
                   [](const Path&, Consumer) {});
   if (consumers.empty()) return;
   if (!claim.status().has_allocation()) {
@@ -251,7 +251,7 @@ void check_claim_status(const Subject& s) {
     }
     if (device.has_data()) check_json_object(s.errors, child(here, "data"), device.data());
   };
-  validate_unique(s.errors, "status.devices", claim.status().devices(), SIZE_MAX,
+  validate_set(s.errors, "status.devices", claim.status().devices(), SIZE_MAX,
                   device_key<resourcev1::AllocatedDeviceStatus>, check_device_status);
   if (!allocation.is_set()) return;
   if (old.status().has_allocation()) {
@@ -410,8 +410,8 @@ void check_binding_conditions(FieldErrors& errors, const Path& path,
                      "bindingFailureConditions must not overlap with bindingConditions");
     }
   };
-  validate_unique(errors, conditions_path, conditions, kMaxConditions, std::identity(), check_type);
-  validate_unique(errors, failures_path, failure_conditions, kMaxConditions, std::identity(),
+  validate_set(errors, conditions_path, conditions, kMaxConditions, std::identity(), check_type);
+  validate_set(errors, failures_path, failure_conditions, kMaxConditions, std::identity(),
                   check_failure_type);
   if (conditions.empty() && !failure_conditions.empty()) {
     errors.invalid(conditions_path, conditions.json(),

@@ -1,4 +1,4 @@
-// Validates CustomResourceDefinitions and APIServices.
+// Validates CustomResourceDefinitions, APIServices and StorageVersionMigrations.
 #include <set>
 
 #include "crd/custom.hpp"
@@ -96,7 +96,7 @@ void validate_crd_versions(FieldErrors& errors,
   if (versions.empty()) return errors.required("spec.versions", "must have at least one version");
   constexpr std::size_t kMaxVersions = 100;
   if (!check_max_items(errors, "spec.versions", versions, kMaxVersions)) return;
-  if (!custom::has_affordable_patterns(versions.json())) {
+  if (!custom::patterns_fit_cost_limit(versions.json())) {
     return errors.forbidden("spec.versions",
                             "the patterns of the schemas are too expensive to compile; use fewer "
                             "Unicode classes and counted repetitions");

@@ -1,4 +1,4 @@
-// Validates pods and pod templates.
+// Validates pods, pod templates and Bindings.
 #include <algorithm>
 #include <set>
 
@@ -122,7 +122,7 @@ void validate_shared_sysctl(FieldErrors& errors, const Path& path, std::string n
     errors.invalid(path, name, "may not be specified when 'hostIPC' is true");
 }
 
-void validate_pod_security(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
+void validate_pod_security_context(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
   const corev1::PodSecurityContext context = spec.security_context();
   const Path here = child(path, "securityContext");
   if (spec.share_process_namespace() && spec.host_pid())
@@ -191,7 +191,7 @@ void validate_pod_spec(FieldErrors& errors, const Path& path, corev1::PodSpec sp
   devices::validate_pod_claims(errors, path, spec);
   validate_host_network(errors, path, spec, is_template);
   validate_host_users(errors, path, spec);
-  validate_pod_security(errors, path, spec);
+  validate_pod_security_context(errors, path, spec);
   validate_affinity(errors, child(path, "affinity"), spec.affinity());
   validate_dns(errors, path, spec);
   validate_scheduling_gates(errors, path, spec);
@@ -370,7 +370,7 @@ void restore_cpu_and_memory(MapEditor<Value> list, MapView<Value> before) {
 // Checks the resources of a Container or a PodSpec, then undoes the permitted changes in
 // `restored`.
 template <class T>
-void check_resized(FieldErrors& errors, const Path& path, Editor<T> restored, T before) {
+void check_and_restore_resources(FieldErrors& errors, const Path& path, Editor<T> restored, T before) {
   const corev1::ResourceRequirements now = restored.view().resources(), old = before.resources();
   check_none_removed(errors, path, "requests", now.requests(), old.requests());
   check_none_removed(errors, path, "limits", now.limits(), old.limits());
@@ -405,12 +405,12 @@ void check_resize(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpec befo
                                     ListView<corev1::Container> old) {
     const auto containers = list.items();
     for (std::size_t i = 0; i < containers.size(); ++i)
-      check_resized(errors, at(path, i), containers[i], old[i]);
+      check_and_restore_resources(errors, at(path, i), containers[i], old[i]);
   };
   check_containers("spec.containers", restored.edit().containers(), before.containers());
   check_containers("spec.initContainers", restored.edit().init_containers(),
                    before.init_containers());
-  check_resized(errors, "spec", restored.edit(), before);
+  check_and_restore_resources(errors, "spec", restored.edit(), before);
   if (*restored != before)
     errors.forbidden("spec", "only cpu and memory resources are mutable" +
                                  changed_fields(restored.json(), before.json()));

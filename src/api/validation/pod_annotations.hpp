@@ -1,4 +1,4 @@
-// Pod annotations that validation and warnings both know.
+// Pod annotations that both validation and warnings use.
 #pragma once
 
 #include <string_view>

@@ -28,7 +28,7 @@ bool may_restart(corev1::PodSpec spec, std::string_view name, std::int64_t exit_
 
 // `before` and `now` are the statuses in the list at `path`. `spec` is null for ephemeral
 // containers, which never restart.
-void check_stay_terminated(FieldErrors& errors, std::string_view path,
+void check_state_transitions(FieldErrors& errors, std::string_view path,
                            ListView<corev1::ContainerStatus> before,
                            ListView<corev1::ContainerStatus> now, const corev1::PodSpec* spec) {
   std::map<std::string_view, std::int64_t> exit_codes;  // of the terminated containers, by name
@@ -135,14 +135,14 @@ void check_pod_status(const Subject& s) {
         child(at("status.ephemeralContainerStatuses", i), "allocatedResourcesStatus"),
         "an ephemeral container has no resources");
   }
-  check_stay_terminated(s.errors, "status.ephemeralContainerStatuses",
+  check_state_transitions(s.errors, "status.ephemeralContainerStatuses",
                         old.status().ephemeral_container_statuses(), ephemeral, nullptr);
   const corev1::PodSpec spec = pod.spec();
   if (spec.restart_policy() == corev1::RestartPolicy::kAlways) return;
-  check_stay_terminated(s.errors, "status.initContainerStatuses",
+  check_state_transitions(s.errors, "status.initContainerStatuses",
                         old.status().init_container_statuses(),
                         pod.status().init_container_statuses(), &spec);
-  check_stay_terminated(s.errors, "status.containerStatuses", old.status().container_statuses(),
+  check_state_transitions(s.errors, "status.containerStatuses", old.status().container_statuses(),
                         pod.status().container_statuses(), &spec);
 }
 

@@ -1,4 +1,4 @@
-// Validates ResourceSlices.
+// Validates ResourceSlices and DeviceTaintRules.
 #include <re2/re2.h>
 
 #include <algorithm>
@@ -71,7 +71,7 @@ void check_valid_values(FieldErrors& errors, const Path& path,
   }
 }
 
-void check_steps(FieldErrors& errors, const Path& path,
+void check_multiple_of_step(FieldErrors& errors, const Path& path,
                  resourcev1::CapacityRequestPolicyRange range, const Value& value) {
   const std::int64_t step = quantity(range.step()).value();
   const std::int64_t offset = quantity(value).value() - quantity(range.min()).value();
@@ -113,8 +113,8 @@ void check_valid_range(FieldErrors& errors, const Path& path, resourcev1::Device
     reject("step", range.step(),
            "one step " + first_step.to_string() + " is larger than capacity value", total);
   }
-  check_steps(errors, child(path, "step"), range, default_value);
-  if (maximum.is_string()) check_steps(errors, child(path, "step"), range, maximum);
+  check_multiple_of_step(errors, child(path, "step"), range, default_value);
+  if (maximum.is_string()) check_multiple_of_step(errors, child(path, "step"), range, maximum);
 }
 
 void check_capacity(FieldErrors& errors, const Path& path, resourcev1::DeviceCapacity capacity,
@@ -218,7 +218,7 @@ void check_device(FieldErrors& errors, const Path& path, resourcev1::Device devi
                    device.allow_multiple_allocations());
   }
   check_taints(errors, child(path, "taints"), device.taints());
-  validate_unique(errors, child(path, "consumesCounters"), device.consumes_counters(),
+  validate_set(errors, child(path, "consumesCounters"), device.consumes_counters(),
                   kMaxCounterConsumptions, &Consumption::counter_set,
                   [&](const Path& here, Consumption consumption) {
                     check_counters(errors, child(here, "counters"), consumption.counters());
@@ -267,7 +267,7 @@ void check_slice(const Subject& s) {
   const bool complex = std::ranges::any_of(spec.devices(), [](resourcev1::Device device) {
     return !device.taints().empty() || !device.consumes_counters().empty();
   });
-  validate_unique(s.errors, "spec.devices", spec.devices(),
+  validate_set(s.errors, "spec.devices", spec.devices(),
                   complex ? kMaxComplexDevices : kMaxDevices, &resourcev1::Device::name,
                   [&](const Path& here, resourcev1::Device device) {
                     check_device(s.errors, here, device, spec.per_device_node_selection());
@@ -277,7 +277,7 @@ void check_slice(const Subject& s) {
       check_text(s.errors, child(here, "name"), set.name(), dns1123_label_errors);
     check_counters(s.errors, child(here, "counters"), set.counters());
   };
-  validate_unique(s.errors, "spec.sharedCounters", spec.shared_counters(), kMaxCounterSets,
+  validate_set(s.errors, "spec.sharedCounters", spec.shared_counters(), kMaxCounterSets,
                   &resourcev1::CounterSet::name, check_counter_set);
 }
 

@@ -1,4 +1,4 @@
-// Validates PersistentVolumeClaims, PersistentVolumes and StorageClasses.
+// Validates PersistentVolumeClaims, PersistentVolumes and the kinds of storage.k8s.io.
 #include <algorithm>
 #include <map>
 #include <set>
@@ -44,7 +44,7 @@ bool check_claim_class_update(FieldErrors& errors, corev1::PersistentVolumeClaim
   return moved || (!had_field && !had_annotation);
 }
 
-// A claim may grow, and may be bound; nothing else of it changes.
+// Only the storage request, the VolumeAttributesClass, and an unset volume or class may change.
 void check_claim_update(FieldErrors& errors, corev1::PersistentVolumeClaim claim,
                         corev1::PersistentVolumeClaim old) {
   const corev1::PersistentVolumeClaimSpec now = claim.spec(), before = old.spec();
@@ -108,7 +108,7 @@ void check_volume_claim_status(const Subject& s) {
   }
 }
 
-// The one part of a volume's source that may be given later.
+// controllerExpandSecretRef is the only mutable field of a volume's source.
 Document<corev1::CSIPersistentVolumeSource> without_expand_secret(
     corev1::CSIPersistentVolumeSource csi) {
   Document copy(csi);

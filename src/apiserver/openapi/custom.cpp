@@ -84,7 +84,7 @@ Value group_version_kind(const api::Resource& r, std::string_view kind) {
 }
 
 Value object_schema(Dialect dialect, const api::Resource& r) {
-  Value out = api::described_schema(r);
+  Value out = api::schema_with_descriptions(r);
   if (dialect == Dialect::v2 && out[kPreserveUnknown].as_bool()) {
     out = Value::object({{"type", "object"}});  // listing any property would forbid all others
   } else {

@@ -239,8 +239,8 @@ Task<Result<Outcome>> ResourceQuotaController::reconcile(NamespacedName key) {
     co_return outcome;
   }
   QuotaTally& tally = at->second;
-  tally.forget_stuck(now());
-  if (const auto next = tally.next_stuck()) outcome.requeue_after = *next - now() + 1s;
+  tally.release_stuck_pods(now());
+  if (const auto next = tally.next_stuck_time()) outcome.requeue_after = *next - now() + 1s;
 
   api::ResourceList used = tally.used();
   std::erase_if(used, [&](const auto& entry) {

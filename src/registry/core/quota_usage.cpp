@@ -217,7 +217,7 @@ Result<QuotaCharges> QuotaUsage::evaluate(const Core& core, const QuotaRequest& 
   const ExtendedUsage extended = extended_usage(core, request, quotas);
   QuotaCharges charges;
   for (auto& [name, account] : usage.accounts) {
-    account.tally.forget_stuck(core.env.clock->wall());
+    account.tally.release_stuck_pods(core.env.clock->wall());
     if (request.resource.is("", "pods") && request.old == nullptr) {
       SKIFF_CHECK(check_specified(request, name, account.tally));
     }

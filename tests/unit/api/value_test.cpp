@@ -64,7 +64,7 @@ TEST_CASE("a value may be assigned from a part of itself") {
   w = w["a"];
   CHECK(to_json(w) == R"({"b":1})");
   Value moved(std::move(w));
-  CHECK(w.is_null());  // NOLINT: what moving leaves is part of the contract
+  CHECK(w.is_null());  // NOLINT: the moved-from state is specified
 }
 
 TEST_CASE("member names are interned or owned") {
@@ -118,7 +118,7 @@ TEST_CASE("equality is deep, ignores member order and the kind of number") {
   }
 }
 
-TEST_CASE("large objects compare without looking at every pair") {
+TEST_CASE("large objects compare in less than quadratic time") {
   Value a = Value::object();
   std::vector<Member> members;
   std::vector<Member> reversed;
@@ -129,7 +129,7 @@ TEST_CASE("large objects compare without looking at every pair") {
   CHECK(Value::object(std::move(members)) == Value::object(std::move(reversed)));
 }
 
-TEST_CASE("deep documents are dropped, compared and measured without the stack") {
+TEST_CASE("deep documents are destroyed, compared and measured without stack overflow") {
   const auto make = [] {
     Value v;
     for (int i = 0; i < 2'000'000; ++i) {

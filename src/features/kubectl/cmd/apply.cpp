@@ -25,8 +25,8 @@ Result<Value> three_way_patch(const Session& s, const api::Resource& r, const Va
     SKIFF_TRY(original, api::parse_json(last_applied));
     original = with_last_applied(s, std::move(original));
   }
-  if (r.type == nullptr) return api::merge_three_way(original, modified, live.root());
-  return api::strategic_three_way(*r.type, original, modified, live.root());
+  if (r.type == nullptr) return api::create_three_way_merge_patch(original, modified, live.root());
+  return api::create_three_way_strategic_patch(*r.type, original, modified, live.root());
 }
 
 Task<Result<Applied>> server_side_apply(Session* s, client::Ref ref, Value object) {

@@ -13,13 +13,13 @@ using namespace skiff::api;
 namespace {
 
 constexpr std::array kLeafFields = {Field{.name = "x"}, Field{.name = "z"}};
-constexpr Type kWhole{.name = "test.Whole", .fields = kLeafFields, .atomic = true};
+constexpr Type kAtomic{.name = "test.Whole", .fields = kLeafFields, .atomic = true};
 constexpr std::array<std::string_view, 1> kKeys{"name"};
 constexpr std::array kPartFields = {
     Field{.name = "name", .has_pointer = true},
     Field{.name = "size", .kind = Kind::int32, .has_pointer = true},
     Field{.name = "tags", .kind = Kind::list, .has_pointer = true, .list_type = ListType::set},
-    Field{.name = "whole", .kind = Kind::object, .type = &kWhole, .has_pointer = true},
+    Field{.name = "whole", .kind = Kind::object, .type = &kAtomic, .has_pointer = true},
 };
 constexpr Type kPart{.name = "test.Part", .fields = kPartFields};
 constexpr std::array kRootFields = {
@@ -40,9 +40,9 @@ constexpr std::array kRootFields = {
 };
 constexpr Type kRoot{.name = "test.Root", .fields = kRootFields};
 
-class Dice {
+class Generator {
  public:
-  explicit Dice(unsigned seed) : random_(seed) {}
+  explicit Generator(unsigned seed) : random_(seed) {}
   unsigned below(unsigned n) { return static_cast<unsigned>(random_() % n); }
   bool rarely() { return below(4) == 0; }
   std::string letter() { return std::string(1, static_cast<char>('a' + below(3))); }
@@ -51,38 +51,38 @@ class Dice {
   std::mt19937 random_;
 };
 
-Value part(Dice& dice) {
+Value part(Generator& generator) {
   Value out = Value::object();
-  if (dice.rarely()) out.set("size", static_cast<int>(dice.below(3)));
-  if (dice.rarely()) out.set("tags", Value::array({dice.letter()}));
-  if (dice.rarely()) out.set("whole", Value::object({{"x", dice.letter()}}));
+  if (generator.rarely()) out.set("size", static_cast<int>(generator.below(3)));
+  if (generator.rarely()) out.set("tags", Value::array({generator.letter()}));
+  if (generator.rarely()) out.set("whole", Value::object({{"x", generator.letter()}}));
   return out;
 }
 
-Value document(Dice& dice) {
+Value document(Generator& generator) {
   Value out = Value::object({{"apiVersion", "test/v1"}, {"kind", "Root"}});
   Value parts = Value::array();
   for (const std::string_view name : {"p", "q", "r"}) {
-    if (dice.below(2) == 0) continue;
-    Value item = part(dice);
+    if (generator.below(2) == 0) continue;
+    Value item = part(generator);
     item.set("name", name);
-    parts.mutable_items().insert(parts.mutable_items().begin() + dice.below(parts.size() + 1),
+    parts.mutable_items().insert(parts.mutable_items().begin() + generator.below(parts.size() + 1),
                                  std::move(item));
   }
   if (!parts.empty()) out.set("parts", std::move(parts));
-  if (dice.rarely()) out.set("words", Value::array({dice.letter(), dice.letter()}));
-  if (dice.below(2) == 0) out.set("labels", Value::object({{dice.letter(), dice.letter()}}));
-  if (dice.rarely()) {
-    if (Value inner = part(dice); !inner.empty()) out.set("inner", std::move(inner));
+  if (generator.rarely()) out.set("words", Value::array({generator.letter(), generator.letter()}));
+  if (generator.below(2) == 0) out.set("labels", Value::object({{generator.letter(), generator.letter()}}));
+  if (generator.rarely()) {
+    if (Value inner = part(generator); !inner.empty()) out.set("inner", std::move(inner));
   }
-  if (dice.rarely()) {
-    const Value deep = Value::object({{dice.letter(), dice.letter()}});
-    out.set("free", Value::object({{dice.letter(), deep}}));
+  if (generator.rarely()) {
+    const Value deep = Value::object({{generator.letter(), generator.letter()}});
+    out.set("free", Value::object({{generator.letter(), deep}}));
   }
   return out;
 }
 
-struct World {
+struct LiveObject {
   Value live;
   std::string managed;
   FieldWrite by(std::string_view manager) const {
@@ -111,35 +111,35 @@ FieldSet owned(const Managers& managers, std::string_view name, bool is_apply) {
 }
 
 // Checks that every owned field exists.
-void check_owned_exists(const World& world) {
-  FieldSet there = fields_of(world.live, kShape);
+void check_owned_exists(const LiveObject& stored) {
+  FieldSet there = fields_of(stored.live, kShape);
   add_parents(there, kShape);
-  for (const Manager& m : world.managers()) {
+  for (const Manager& m : stored.managers()) {
     FieldSet dangling = m.fields;
     dangling.subtract(there);
-    INFO(m.name << " owns " << dangling.to_json() << " of " << to_json(world.live));
+    INFO(m.name << " owns " << dangling.to_json() << " of " << to_json(stored.live));
     CHECK(dangling.empty());
   }
 }
 
-void apply(World& world, std::string_view manager, const Value& config, bool force) {
-  const Managers before = world.managers();
+void apply(LiveObject& stored, std::string_view manager, const Value& config, bool force) {
+  const Managers before = stored.managers();
   const auto done =
-      apply_configuration(world.by(manager), &world.live, world.managed, config, force);
+      apply_configuration(stored.by(manager), &stored.live, stored.managed, config, force);
   if (!done) {
     CHECK(done.error().code == Code::conflict);
     CHECK_FALSE(force);
     return;
   }
-  const Value old = std::exchange(world.live, done->document);
-  world.managed = done->managed_fields;
+  const Value old = std::exchange(stored.live, done->document);
+  stored.managed = done->managed_fields;
   // All of the configuration is in the object.
-  Value again = world.live;
+  Value again = stored.live;
   merge(again, config, kShape);
-  CHECK(again == world.live);
+  CHECK(again == stored.live);
   // Fields applied by other managers are unchanged unless forced. (Fields owned through Update are
   // removed with their list item once no manager owns the item.)
-  const Difference difference = compare(old, world.live, kShape);
+  const Difference difference = compare(old, stored.live, kShape);
   for (const Manager& m : before) {
     if (m.name == manager || !m.is_apply) continue;
     FieldSet lost = m.fields;
@@ -153,14 +153,14 @@ void apply(World& world, std::string_view manager, const Value& config, bool for
   }
   // Applying twice is no change.
   const auto twice =
-      apply_configuration(world.by(manager), &world.live, world.managed, config, force);
+      apply_configuration(stored.by(manager), &stored.live, stored.managed, config, force);
   REQUIRE(twice.has_value());
-  CHECK(twice->document == world.live);
-  CHECK(twice->managed_fields == world.managed);
+  CHECK(twice->document == stored.live);
+  CHECK(twice->managed_fields == stored.managed);
   Value sent = config;
   sent.erase("apiVersion");
   sent.erase("kind");
-  CHECK(owned(world.managers(), manager, true) == fields_of(sent, kShape));
+  CHECK(owned(stored.managers(), manager, true) == fields_of(sent, kShape));
 }
 
 }  // namespace
@@ -168,23 +168,23 @@ void apply(World& world, std::string_view manager, const Value& config, bool for
 TEST_CASE("server-side apply invariants hold for random operations") {
   for (unsigned seed = 0; seed < 300; ++seed) {
     INFO("seed " << seed);
-    Dice dice(seed);
-    World world;
-    world.live = document(dice);
-    world.managed = *track_fields(world.by("creator"), nullptr, "", Value(), world.live);
+    Generator generator(seed);
+    LiveObject stored;
+    stored.live = document(generator);
+    stored.managed = *track_fields(stored.by("creator"), nullptr, "", Value(), stored.live);
     for (int step = 0; step < 12; ++step) {
-      const std::string manager = "m" + std::to_string(dice.below(3));
-      if (dice.below(3) > 0) {
-        apply(world, manager, document(dice), dice.below(2) == 0);
+      const std::string manager = "m" + std::to_string(generator.below(3));
+      if (generator.below(3) > 0) {
+        apply(stored, manager, document(generator), generator.below(2) == 0);
       } else {
-        Value doc = document(dice);
+        Value doc = document(generator);
         if (auto managed =
-                track_fields(world.by(manager), &world.live, world.managed, Value(), doc)) {
-          world.managed = std::move(*managed);
+                track_fields(stored.by(manager), &stored.live, stored.managed, Value(), doc)) {
+          stored.managed = std::move(*managed);
         }
-        world.live = std::move(doc);
+        stored.live = std::move(doc);
       }
-      check_owned_exists(world);
+      check_owned_exists(stored);
     }
   }
 }

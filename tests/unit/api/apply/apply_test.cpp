@@ -19,7 +19,7 @@ Value yaml(std::string_view text) {
   return std::move(*v);
 }
 
-// One object and those who write it, each write a second after the last.
+// One object and its field managers. Writes are one second apart.
 class Fixture {
  public:
   Fixture(std::string_view group, std::string_view version, std::string_view kind)
@@ -128,7 +128,7 @@ TEST_CASE("apply: omitted fields are removed unless another manager owns them") 
   CHECK(f.text("data") == R"({"w":"1","x":"2"})");
   CHECK(f.owns("a") == R"({"f:data":{"f:x":{}}})");
   CHECK(f.owns("b") == R"({"f:data":{"f:w":{}}})");
-  // Giving everything up leaves no entry.
+  // A manager without fields has no entry.
   f.must_apply("b", "{}");
   CHECK(f.text("data") == R"({"x":"2"})");
   CHECK(f.owns("b").empty());
@@ -205,7 +205,7 @@ spec:
         R"({"f:externalIPs":{},"f:ports":{"k:{\"port\":80,\"protocol\":\"TCP\"}":)"
         R"({".":{},"f:name":{},"f:port":{}},"k:{\"port\":443,\"protocol\":\"TCP\"}":)"
         R"({".":{},"f:name":{},"f:port":{}}}}})");
-  // Another adds an item, and sets a field in one of ours.
+  // A second manager adds an item, and sets a field in an item of the first.
   f.must_apply("b", R"(
 metadata: {finalizers: [x/b, x/c]}
 spec: {ports: [{port: 80, nodePort: 30080}, {port: 53, protocol: UDP, name: dns}]})");
@@ -395,7 +395,7 @@ data: {x: '1', w: '1', z: '1'})";
   CHECK(foreign.error().details->causes.size() == 1);
   f.must_apply("kubectl", "data: {x: '2'}");
   CHECK(f.text("data") == R"({"w":"1","x":"2","z":"1"})");
-  // The annotation stays true, for a kubectl that applies from its side again.
+  // The annotation is kept up to date for a later client-side apply.
   CHECK(f.live()["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"]
             .as_string() ==
         "{\"apiVersion\":\"v1\",\"data\":{\"x\":\"2\"},\"kind\":\"ConfigMap\",\"metadata\":"

@@ -36,10 +36,10 @@ TEST_CASE("fieldsV1 is written in upstream's order and spelling") {
        R"({"k:{\"n\":\"a\"}":{},"k:{\"n\":\"a\",\"o\":1}":{},"k:{\"n\":\"ab\"}":{}})"},
       {R"({"v:true":{},"v:null":{},"v:\"t\"":{},"v:-1":{},"v:false":{}})",
        R"({"v:-1":{},"v:\"t\"":{},"v:false":{},"v:true":{},"v:null":{}})"},
-      // The same keys in another spelling are one place.
+      // The same keys in another spelling are the same path element.
       {R"({"k:{\"b\":1, \"a\":2}":{"f:x":{}},"k:{\"a\":2,\"b\":1}":{}})",
        R"({"k:{\"a\":2,\"b\":1}":{".":{},"f:x":{}}})"},
-      // A sort of step from the future is left out.
+      // A path element of an unknown type is skipped.
       {R"({"x:new":{"f:a":{}},"f:b":{}})", R"({"f:b":{}})"},
   };
   for (const auto& row : rows) {

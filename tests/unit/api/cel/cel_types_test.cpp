@@ -25,7 +25,7 @@ properties:
   inner: {type: object, properties: {my-field: {type: string}, in: {type: integer}}}
 )";
 
-// "bool 5": the type of the result and the highest cost; or what is wrong.
+// "bool 5": the type of the result and the highest cost; or the error.
 std::string outcome(std::string_view text) {
   const TypePtr self = type_of_schema(parse_yaml(kSchema).value(), false);
   const auto checked = cel::check(text, {{"self", self}, {"oldSelf", optional_type(self)}});

@@ -5,7 +5,7 @@
 using namespace skiff;
 using namespace skiff::api;
 
-// Rows agree with Go 1.26's encoding/json, through which every client of the API looks.
+// Rows agree with Go 1.26's encoding/json.
 TEST_CASE("JSON is read and written back") {
   struct Row {
     std::string_view in;

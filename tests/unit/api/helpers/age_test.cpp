@@ -5,7 +5,7 @@
 using namespace skiff;
 using namespace skiff::api;
 
-TEST_CASE("duration parsing") {
+TEST_CASE("durations are formatted as kubectl does") {
   const std::pair<std::int64_t, const char*> cases[] = {
       {-5, "<invalid>"},  {-1, "0s"},       {0, "0s"},           {119, "119s"},
       {120, "2m"},        {125, "2m5s"},    {599, "9m59s"},      {600, "10m"},

@@ -89,7 +89,7 @@ TEST_CASE("violations of the restricted Pod Security level", "[api][pod_security
         "\"nfs\")");
   CHECK(evaluate("restricted", kLatest, R"({"securityContext":{"runAsUser":0}})") ==
         "runAsUser=0 (pod must not set runAsUser=0)");
-  // A baseline rule and its stricter sister do not both complain.
+  // A restricted check supersedes its baseline counterpart.
   const std::string once = evaluate("restricted", kLatest, R"({"containers":[{"name":"a",
       "securityContext":{"seccompProfile":{"type":"Unconfined"}}}]})");
   CHECK(once.find("seccompProfile (") == once.rfind("seccompProfile ("));

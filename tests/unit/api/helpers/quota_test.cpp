@@ -32,7 +32,7 @@ TEST_CASE("pod requests combine containers, sidecars and the largest init contai
       {"spec: {containers: [{name: a, resources: {requests: {cpu: 100m}, limits: {cpu: '1'}}},"
        " {name: b, resources: {requests: {cpu: 200m, memory: 1Gi}}}]}",
        "cpu=300m memory=1Gi ", "cpu=1 "},
-      // One after another: the greatest counts, if it is more than what runs later.
+      // Init containers run in sequence: the largest counts if it exceeds the containers' sum.
       {"spec: {containers: [{name: a, resources: {requests: {cpu: 100m}}}],"
        " initContainers: [{name: i, resources: {requests: {cpu: 250m}}},"
        " {name: j, resources: {requests: {cpu: 200m}}}]}",
@@ -186,12 +186,12 @@ TEST_CASE("pods stuck in Terminating stop using compute quota but count as objec
       " 30}");
   tally.change(kPods, nullptr, &pod);
   const WallTime stuck = parse_time("2026-01-01T00:01:00Z").value();
-  CHECK(tally.next_stuck() == stuck);
-  CHECK_FALSE(tally.forget_stuck(stuck));
+  CHECK(tally.next_stuck_time() == stuck);
+  CHECK_FALSE(tally.release_stuck_pods(stuck));
   CHECK(text(tally.used()) == "count/pods=1 pods=1 ");
-  CHECK(tally.forget_stuck(stuck + 1s));
+  CHECK(tally.release_stuck_pods(stuck + 1s));
   CHECK(text(tally.used()) == "count/pods=1 pods=0 ");
-  CHECK_FALSE(tally.next_stuck());
+  CHECK_FALSE(tally.next_stuck_time());
   tally.change(kPods, &pod, nullptr);
   CHECK(text(tally.used()) == "count/pods=0 pods=0 ");
 }
@@ -238,10 +238,10 @@ TEST_CASE("a running total never drifts") {
         pods.insert_or_assign(name, std::move(next));
       }
       now += std::chrono::seconds(below(4));
-      running.forget_stuck(now);
+      running.release_stuck_pods(now);
       QuotaTally anew(spec);
       for (const auto& [n, pod] : pods) anew.change(kPods, nullptr, &pod);
-      anew.forget_stuck(now);
+      anew.release_stuck_pods(now);
       REQUIRE(text(running.used()) == text(anew.used()));
     }
   }

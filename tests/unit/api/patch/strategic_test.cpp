@@ -17,7 +17,7 @@ Value json(std::string_view text) {
   return *v;
 }
 
-// A small kind of our own: lists of both sorts, a map, a nested list, retainKeys.
+// A test kind: lists of objects and of scalars, a map, a nested list, retainKeys.
 constexpr std::array kMountFields = {
     Field{.name = "path"},
     Field{.name = "name"},
@@ -164,7 +164,7 @@ TEST_CASE("strategic merge: the order of lists") {
       {R"({"items":[{"name":"a"},{"name":"b"}]})",
        R"({"$setElementOrder/items":[{"name":"b"},{"name":"a"}]})",
        R"({"items":[{"name":"b"},{"name":"a"}]})"},
-      // A server's own element stays before what it stood before.
+      // An element that only the live list has keeps its relative position.
       {R"({"items":[{"name":"a"},{"name":"own"},{"name":"b"}]})",
        R"({"$setElementOrder/items":[{"name":"b"},{"name":"a"},{"name":"c"}],
            "items":[{"name":"c"}]})",
@@ -278,14 +278,14 @@ TEST_CASE("strategic patches are computed") {
     INFO(row.original << " to " << row.modified);
     const Value original = json(row.original);
     const Value modified = json(row.modified);
-    const auto patch = create_two_way(kRoot, original, modified);
+    const auto patch = create_strategic_patch(kRoot, original, modified);
     REQUIRE(patch.has_value());
     CHECK(to_json(*patch) == to_json(json(row.patch)));
     Value doc = original;
     REQUIRE(strategic_merge_patch(kRoot, doc, *patch).has_value());
     CHECK(doc == modified);
   }
-  CHECK(create_two_way(kRoot, json(R"({"items":[{"name":"a"}]})"), json(R"({"items":[{"x":1}]})"))
+  CHECK(create_strategic_patch(kRoot, json(R"({"items":[{"name":"a"}]})"), json(R"({"items":[{"x":1}]})"))
             .error()
             .message == R"(map: {"x":1} does not contain declared merge key: name)");
 }
@@ -319,7 +319,7 @@ TEST_CASE("three-way strategic patches keep fields set by others") {
   for (const Case& c : cases) {
     INFO(c.original << " to " << c.modified << " over " << c.current);
     const auto patch =
-        strategic_three_way(kRoot, json(c.original), json(c.modified), json(c.current));
+        create_three_way_strategic_patch(kRoot, json(c.original), json(c.modified), json(c.current));
     REQUIRE(patch.has_value());
     CHECK(*patch == json(c.patch));
     Value doc = json(c.current);

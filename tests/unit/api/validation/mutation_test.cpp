@@ -1,4 +1,4 @@
-// The fuzz target's properties, from seeds.
+// Checks the fuzz target's properties with fixed seeds.
 #include <catch2/catch_test_macros.hpp>
 
 #include "skiff/base/random.hpp"
