@@ -12,7 +12,7 @@ namespace skiff::ingress {
 
 inline constexpr const char* kPortsAnnotation = "skiff.io/ingress-ports";
 
-struct NodePort {
+struct ProxyPort {
   std::uint16_t number = 0;
   bool tls = false;
   bool for_ingresses = false;  // one of --ingress-ports
@@ -20,8 +20,8 @@ struct NodePort {
 };
 
 // The annotation's value; "" for no ports.
-std::string format_node_ports(const std::vector<NodePort>& ports);
+std::string format_proxy_ports(const std::vector<ProxyPort>& ports);
 // Empty if the annotation is absent or malformed.
-std::vector<NodePort> node_ports(api::corev1::Node node);
+std::vector<ProxyPort> proxy_ports(api::corev1::Node node);
 
 }  // namespace skiff::ingress

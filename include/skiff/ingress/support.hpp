@@ -42,7 +42,7 @@ using ServiceOf = std::function<Ptr<corev1::Service>(const std::string& name)>;
 UnsupportedSettings unsupported_with_backends(networkingv1::Ingress ingress,
                                               const ServiceOf& service_of);
 UnsupportedSettings unsupported_in_route_rule(gatewayv1::HTTPRouteRule rule);
-UnsupportedSettings unsupported_in_http_route(GatewayRoute route);  // all rules
+UnsupportedSettings unsupported_in_route(GatewayRoute route);  // all rules
 UnsupportedSettings unsupported_in_listener(gatewayv1::Listener listener);
 // With all of its listeners. Also takes a ListenerSet.
 UnsupportedSettings unsupported_in_gateway(gatewayv1::Gateway gateway);

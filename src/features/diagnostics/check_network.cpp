@@ -210,7 +210,7 @@ void report_cluster(const Cluster& cluster, CheckResults& results) {
       results.report(true, "node " + node->name() +
                                " uses the userspace Service proxy: client IPs are not preserved");
     }
-    for (const ingress::NodePort& port : ingress::node_ports(*node)) {
+    for (const ingress::ProxyPort& port : ingress::proxy_ports(*node)) {
       if (!port.error.empty())
         results.report(false, "the Ingress proxy of node " + node->name() + ": " + port.error);
     }

@@ -58,7 +58,7 @@ void check_node(Node node, Health& out) {
         {"node " + name + ": " + annotations[network::kFirewallProblemAnnotation],
          "on that node, run: " + annotations[network::kFirewallCommandAnnotation]});
   }
-  for (const ingress::NodePort& port : ingress::node_ports(node)) {
+  for (const ingress::ProxyPort& port : ingress::proxy_ports(node)) {
     if (port.error.empty()) continue;
     out.warnings.push_back({"node " + name + " does not serve Ingresses or Gateways on port " +
                                 std::to_string(port.number) + ": " + port.error,

@@ -215,7 +215,7 @@ std::vector<TestedNode> nodes_to_test(Random& random, const api::Value& server,
     for (const auto address : node.status().addresses()) {
       if (address.type() == "ExternalIP") tested.has_external_ip = true;
     }
-    tested.ingress_ports = ingress::node_ports(node);
+    tested.ingress_ports = ingress::proxy_ports(node);
   }
   if (out.size() <= kMaxGroupSize) return out;
   for (std::size_t i = 1; i < out.size(); ++i) std::swap(out[i], out[random.below(i + 1)]);

@@ -100,7 +100,7 @@ class PlanBuilder {
   }
 
   void add_ingress_ports() {
-    for (const ingress::NodePort& port : node_.ingress_ports) {
+    for (const ingress::ProxyPort& port : node_.ingress_ports) {
       if (!port.error.empty()) continue;  // the node reports that itself
       for (const netlink::IpAddress& address : pod_.host_addresses) {
         add(Target::ingress,

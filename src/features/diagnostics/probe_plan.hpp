@@ -13,7 +13,7 @@ namespace skiff::diagnostics {
 struct TestedNode {
   std::string name;
   bool uses_wireguard = false;
-  std::vector<ingress::NodePort> ingress_ports;
+  std::vector<ingress::ProxyPort> ingress_ports;
   bool has_external_ip = false;  // at which other nodes should reach it, even behind NAT
   // Each is absent if it failed to start.
   std::optional<agent::TestPodInfo> sender, receiver;

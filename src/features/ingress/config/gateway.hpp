@@ -1,6 +1,6 @@
 // The Gateway API (gateway.networking.k8s.io/v1: GatewayClass, Gateway, ListenerSet, HTTPRoute,
-// GRPCRoute, TLSRoute, BackendTLSPolicy, and v1beta1 ReferenceGrant): attaches routes to listeners
-// and computes their status conditions. Pure functions.
+// GRPCRoute, TLSRoute, BackendTLSPolicy, and v1beta1 ReferenceGrant): the inputs and results of
+// their evaluation (gateway_plan.hpp).
 #pragma once
 
 #include <functional>
@@ -65,7 +65,7 @@ struct ListenerResult {
   std::string name;
   std::vector<std::string> kinds;  // supported route kinds
   std::size_t routes = 0;          // number of attached routes
-  std::uint16_t node_port = 0;     // at which the Gateway's addresses reach it; 0: none
+  std::uint16_t proxy_port = 0;     // at which the Gateway's addresses reach it; 0: none
   Conditions conditions;
 };
 

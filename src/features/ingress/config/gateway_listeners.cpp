@@ -72,8 +72,8 @@ std::optional<Condition> refusal_of(const PlannedListener& l) {
                    "No CA for client certificates is valid"};
 }
 
-// Sets the address that the Gateway asks for.
-std::optional<Condition> check_addresses(PlannedGateway& gateway) {
+// Sets the address that the Gateway requests. Returns a condition if the request is unsupported.
+std::optional<Condition> read_requested_address(PlannedGateway& gateway) {
   std::set<std::string> values;
   for (const auto address : gateway.object.spec().addresses()) {
     if (!address.type().empty() && address.type() != "IPAddress") {
@@ -112,7 +112,7 @@ PlannedGateway::PlannedGateway(gatewayv1::Gateway gateway, gatewayv1::GatewayCla
                                const GatewayReferences& references)
     : object(gateway),
       set_namespaces(gateway.spec().allowed_listeners().namespaces(), gateway.ns(), "None") {
-  rejection = check_addresses(*this);
+  rejection = read_requested_address(*this);
   if (gateway.spec().infrastructure().has_parameters_ref() ||
       unsupported_in_class(gateway_class).refuses()) {
     rejection = Condition{"Accepted", false, "InvalidParameters",

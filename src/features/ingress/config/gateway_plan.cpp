@@ -285,7 +285,7 @@ class Planner {
     if (out.parents.empty()) return out;
     const Condition refs = evaluate_backends(route, out.attachments);
     for (ParentResult& parent : out.parents) parent.conditions.push_back(refs);
-    out.omission = unsupported_in_http_route(route).ignored_message();
+    out.omission = unsupported_in_route(route).ignored_message();
     std::size_t hosts = 0;
     for (const auto& attachment : out.attachments) hosts += attachment.second.size();
     if (hosts > 0 && !budget_.take(route.ns(), hosts * size_per_host(route))) {
@@ -379,7 +379,7 @@ class Planner {
   }
 
   Condition evaluate_backends(GatewayRoute route, const Attachments& attachments) const {
-    const std::string rejection = unsupported_in_http_route(route).rejection_message();
+    const std::string rejection = unsupported_in_route(route).rejection_message();
     if (!rejection.empty()) return {"ResolvedRefs", false, "InvalidKind", rejection};
     const bool is_terminated = std::ranges::any_of(attachments, [](const auto& attachment) {
       return attachment.first->settings.mode == GatewayListener::Mode::terminate;

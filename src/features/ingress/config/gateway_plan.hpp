@@ -35,7 +35,7 @@ using ResolveBackend = std::function<BackendTarget(gatewayv1::BackendObjectRefer
 
 // Routes of one HTTPRoute, GRPCRoute or TLSRoute for every host of `hosts`, without their ports and
 // listener. A backend that cannot be used gets its share of the requests and answers 500, as the
-// API has it.
+// Gateway API requires.
 std::vector<Route> routes_of(GatewayRoute object, const std::vector<std::string>& hosts,
                              const ResolveBackend& resolve);
 

@@ -99,8 +99,8 @@ WeightedBackend backend_of(gatewayv1::BackendRef backend, const ResolveBackend& 
   return out;
 }
 
-// Exact ones and regular expressions, names in lower case where case does not matter. Only the
-// first match of a name counts.
+// Sorts `matches` into `exact` and `patterns`. With `any_case`, names are stored in lower case.
+// Only the first match of a name counts.
 void add_matches(ListView<gatewayv1::NameValueMatch> matches, bool any_case, Fields& exact,
                  Fields& patterns) {
   std::set<std::string> names;

@@ -7,9 +7,9 @@
 
 namespace skiff::ingress {
 
-std::string format_node_ports(const std::vector<NodePort>& ports) {
+std::string format_proxy_ports(const std::vector<ProxyPort>& ports) {
   std::vector<std::string> lines;
-  for (const NodePort& port : ports) {
+  for (const ProxyPort& port : ports) {
     lines.emplace_back(
         trim(fmt::format("{} {} {} {}", port.number, port.tls ? "https" : "http",
                          port.for_ingresses ? "ingresses" : "gateways", port.error)));
@@ -17,10 +17,10 @@ std::string format_node_ports(const std::vector<NodePort>& ports) {
   return join(lines, "\n");
 }
 
-std::vector<NodePort> node_ports(api::corev1::Node node) {
-  std::vector<NodePort> ports;
+std::vector<ProxyPort> proxy_ports(api::corev1::Node node) {
+  std::vector<ProxyPort> ports;
   for (std::string_view line : split_nonempty(node.annotations()[kPortsAnnotation], "\n")) {
-    NodePort& port = ports.emplace_back();
+    ProxyPort& port = ports.emplace_back();
     port.number = parse_integer<std::uint16_t>(next_token(line, ' ')).value_or(0);
     if (port.number == 0) return {};
     port.tls = next_token(line, ' ') == "https";

@@ -87,7 +87,7 @@ struct Route {
   std::optional<Redirect> redirect;
   std::optional<PathChange> rewrite;
   std::string new_host;             // Host header for the backend; "": the client's
-  std::uint32_t timeout = 0;        // response timeout in milliseconds; 0: none
+  std::uint32_t timeout = 0;        // response timeout in milliseconds; 0: the default
   bool is_default_backend = false;  // default backend, used if no other route matches
   bool refused = false;  // answers 403: it has access restrictions that are not implemented
   bool drops_ambiguous_headers = false;  // all of the client's, as nginx does (header_names.hpp)

@@ -207,7 +207,7 @@ UnsupportedSettings unsupported_in_route_rule(gatewayv1::HTTPRouteRule rule) {
   return out;
 }
 
-UnsupportedSettings unsupported_in_http_route(GatewayRoute route) {
+UnsupportedSettings unsupported_in_route(GatewayRoute route) {
   UnsupportedSettings out;
   for (const auto rule : route.spec().rules()) {
     merge_settings(out, unsupported_in_route_rule(rule));

@@ -13,7 +13,7 @@
 namespace skiff::ingress {
 namespace {
 
-// Writing its status changes nothing about an Ingress.
+// A status update does not affect routes.
 template <class T>
 bool affects_routes(const Ptr<T>& before, const Ptr<T>& now) {
   return !before || !now || before->uid() != now->uid() || before->spec() != now->spec() ||
@@ -277,7 +277,7 @@ const ServerIdentity* ConfigTracker::key_pair(const NamespacedName& key) {
 }
 
 void ConfigTracker::refresh_identities() {
-  if (default_identity_.certificate_pem.empty()) default_identity_ = default_identity();
+  if (default_identity_.certificate_pem.empty()) default_identity_ = generate_default_identity();
   default_identity_.ports.clear();
   for (const auto& [port, tls] : ports_) {
     if (tls) default_identity_.ports.push_back(port);
@@ -307,7 +307,7 @@ void ConfigTracker::refresh_identities() {
   }
 }
 
-ServerIdentity ConfigTracker::default_identity() const {
+ServerIdentity ConfigTracker::generate_default_identity() const {
   const auto authority = pki::CertificateAuthority::create(*env_.clock, *env_.random,
                                                            "skiff ingress, no certificate given");
   pki::LeafOptions leaf;

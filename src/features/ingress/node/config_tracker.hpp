@@ -30,7 +30,7 @@ class ConfigTracker {
   const std::vector<Route>& routes() const noexcept { return routes_; }
   // The ports to open, and whether each uses TLS.
   const std::map<std::uint16_t, bool>& ports() const noexcept { return ports_; }
-  // Follows the Gateway API from when the cluster has it; runs until cancelled.
+  // Starts the Gateway API informers in `group` once they are needed, and waits for them to sync.
   Task<void> watch_gateways(TaskGroup* group) { return gateways_.run(group); }
   // Looks up the names of external backends; runs until cancelled.
   Task<void> resolve_names() { return pools_.resolve_names(); }
@@ -56,7 +56,7 @@ class ConfigTracker {
   void track_objects(TaskGroup& group);
   void mark_identities_stale();
   void log_refused_hosts(const std::map<std::string, std::string>& hosts);
-  ServerIdentity default_identity() const;
+  ServerIdentity generate_default_identity() const;
   std::vector<Ptr<networkingv1::Ingress>> served_ingresses() const;
   // A Secret's key pair and the names in it. Null if the Secret is missing or unusable.
   const ServerIdentity* key_pair(const NamespacedName& key);

@@ -9,7 +9,7 @@ GatewayWatcher::GatewayWatcher(Env env, client::Client& client, client::Informer
     : env_(env),
       client_(client),
       changed_(std::move(changed)),
-      gateway_added_(env.executor),
+      object_changed_(env.executor),
       gateways_factory_(env, client),
       others_factory_(env, client),
       informers_({.gateways = gateways_factory_,
@@ -19,7 +19,7 @@ GatewayWatcher::GatewayWatcher(Env env, client::Client& client, client::Informer
                   .services = shared}) {
   const auto handler = [this](const auto& before, const auto& now) {
     if (!affects_gateways(before, now)) return;
-    gateway_added_.notify_all();
+    object_changed_.notify_all();
     if (ready_) changed_();
   };
   informers_.add_gateway_api_handler(handler);
@@ -42,7 +42,7 @@ Task<void> GatewayWatcher::run(TaskGroup* group) {
     co_await env_.clock->sleep_for(backoff.next());
   }
   gateways_factory_.start(*group);
-  while (informers_.gateways.size() == 0) co_await gateway_added_.wait();
+  while (informers_.gateways.size() == 0) co_await object_changed_.wait();
   others_factory_.start(*group);
   co_await informers_.classes.wait_synced();
   co_await informers_.http_routes.wait_synced();

@@ -23,7 +23,7 @@ class GatewayWatcher {
   Env env_;
   client::Client& client_;
   std::function<void()> changed_;
-  Signal gateway_added_;
+  Signal object_changed_;
   client::InformerFactory gateways_factory_;
   client::InformerFactory others_factory_;
   GatewayInformers informers_;

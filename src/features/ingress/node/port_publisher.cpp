@@ -57,20 +57,20 @@ void PortPublisher::start(TaskGroup& group) {
   if (!adopted_.empty()) group.spawn("adopted ports", expire_adopted());
 }
 
-void PortPublisher::set(std::vector<NodePort> ports) {
+void PortPublisher::set(std::vector<ProxyPort> ports) {
   ports_ = std::move(ports);
-  for (const NodePort& port : ports_) adopted_.erase(port.number);
+  for (const ProxyPort& port : ports_) adopted_.erase(port.number);
   publish();
 }
 
 void PortPublisher::publish() {
   std::set<std::uint16_t> reserved = adopted_;
-  for (const NodePort& port : ports_) {
+  for (const ProxyPort& port : ports_) {
     if (port.error.empty()) reserved.insert(port.number);
   }
   std::vector<std::string> names;
   for (const std::uint16_t port : reserved) names.push_back(wellknown::port_name("TCP", port));
-  annotator_.set(kPortsAnnotation, format_node_ports(ports_));
+  annotator_.set(kPortsAnnotation, format_proxy_ports(ports_));
   annotator_.set(wellknown::reserved_ports_annotation(kPortOwner), join(names, ","));
 }
 

@@ -23,7 +23,7 @@ class PortPublisher final : public controllers::Controller {
   std::string user_of(std::uint16_t port) const;
 
   void start(TaskGroup& group) override;
-  void set(std::vector<NodePort> ports);
+  void set(std::vector<ProxyPort> ports);
 
  private:
   void publish();
@@ -35,7 +35,7 @@ class PortPublisher final : public controllers::Controller {
   client::TypedInformer<api::corev1::Service> services_;
   client::TypedInformer<api::corev1::Pod> pods_;  // on this node
   controllers::OwnNodeAnnotator annotator_;
-  std::vector<NodePort> ports_;
+  std::vector<ProxyPort> ports_;
   std::set<std::uint16_t> adopted_;
 };
 

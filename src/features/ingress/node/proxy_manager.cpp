@@ -62,7 +62,7 @@ struct ProxyManager::State {
     for (bool first = true;; first = false) {
       co_await config.refresh(group);
       const Result<void> synced = co_await sync_proxy();
-      if (publisher) publisher->set(node_ports);
+      if (publisher) publisher->set(proxy_ports);
       // Not earlier, or every restart would remove the annotation.
       if (publisher && first) publisher->start(*group);
       if (!synced) {
@@ -98,7 +98,7 @@ struct ProxyManager::State {
   Task<Result<void>> sync_proxy() {
     if (config.ports().empty()) {
       process.reset();
-      node_ports.clear();
+      proxy_ports.clear();
       needs_restart = reopen_log = false;
       for (const auto& [port, tls] : std::exchange(served, {})) listeners.close(port);
       config.forget_sent();
@@ -112,8 +112,8 @@ struct ProxyManager::State {
     co_return co_await serve_ports();
   }
 
-  // One exit is repaired at once, while the ports stay open. If the proxy does not stay up, this
-  // fails the component, so that supervision backs off and reports it.
+  // The first exit restarts it at once, while the ports stay open. If the proxy does not stay up,
+  // this fails the component, so that supervision backs off and reports it.
   void on_exit(const std::string& cause) {
     const TimePoint now = env.clock->now();
     const std::optional<TimePoint> previous = std::exchange(last_exit, now);
@@ -158,15 +158,15 @@ struct ProxyManager::State {
       served.erase(port);
     }
     std::optional<Error> problem;
-    node_ports.clear();
+    proxy_ports.clear();
     for (const auto& [port, tls] : wanted) {
-      node_ports.push_back(
+      proxy_ports.push_back(
           {port, tls, port == options.http_port || port == options.https_port, ""});
       if (served.contains(port)) continue;
       const Result<int> socket = open_port(port);
       if (!socket) {
         problem = socket.error();  // the other ports are still served
-        node_ports.back().error = problem->message;
+        proxy_ports.back().error = problem->message;
         continue;
       }
       api::Value frame = api::Value::object({{"listen", port}, {"tls", tls}});
@@ -214,7 +214,7 @@ struct ProxyManager::State {
   bool needs_restart = false;
   bool reopen_log = false;
   std::map<std::uint16_t, bool> served;  // port -> over TLS
-  std::vector<NodePort> node_ports;
+  std::vector<ProxyPort> proxy_ports;
   std::optional<PortPublisher> publisher;
   std::string logged_error;
 };

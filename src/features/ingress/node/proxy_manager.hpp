@@ -1,12 +1,13 @@
 // The per-node ingress controller: the HTTP and HTTPS ports and the reverse proxy behind them.
 //
 // Supports networking.k8s.io/v1 Ingress and IngressClass: hosts, wildcards, Exact, Prefix and
-// ImplementationSpecific paths, default backends, and certificates from Secrets.
+// ImplementationSpecific paths, default backends, and certificates from Secrets. It also serves the
+// Gateway API (config/gateway.hpp).
 //
 // The proxy is a separate process of the same executable. It runs unprivileged, with few system
 // calls allowed, and receives only the Secrets that routes refer to. It starts with the first
-// Ingress; until then nothing listens. The ports are opened here and passed to it, so they stay
-// open if it exits.
+// Ingress or Gateway; until then nothing listens. The ports are opened here and passed to it, so
+// they stay open if it exits.
 //
 // Every node serves every Ingress and connects directly to pods, not to the Service's address. Use
 // only on the event loop.

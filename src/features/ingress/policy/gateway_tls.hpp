@@ -18,7 +18,7 @@ class GatewayTls {
  public:
   explicit GatewayTls(Env env) : env_(env) {}
 
-  // The "tlsSettings" of a frame: those it names are replaced, or gone when null.
+  // Applies the "tlsSettings" of a frame: replaces each entry, or removes it if it is null.
   void update(const Value& settings);
   NamedTlsPtr find(const std::string& name) const;  // null if there is none
 

@@ -41,7 +41,7 @@ class Policies {
  public:
   explicit Policies(Env env) : env_(env) {}
 
-  // The "policies" of a frame: those it names are replaced, or gone when null.
+  // Applies the "policies" of a frame: replaces each entry, or removes it if it is null.
   void update(const Value& policies);
   PolicyPtr find(const std::string& name) const;  // null if there is none
 

@@ -6,7 +6,7 @@ namespace {
 http::ClientOptions default_client_options() {
   http::ClientOptions options;
   options.connect_timeout = kConnectTimeout;
-  options.idle_timeout = 30s;  // less than servers keep them
+  options.idle_timeout = 30s;  // shorter than that of most servers
   options.max_idle_per_host = 256;
   options.user_agent.clear();
   options.tls.insecure_skip_verify = true;  // as in ingress-nginx

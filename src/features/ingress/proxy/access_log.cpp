@@ -58,7 +58,7 @@ Task<void> AccessLog::run() {
   }
 }
 
-// A full disk costs lines, not requests.
+// Write errors are ignored, so that a full disk does not fail requests.
 void AccessLog::flush() {
   if (fd_ && !lines_.empty()) {
     [[maybe_unused]] const ssize_t written = ::write(fd_.get(), lines_.data(), lines_.size());

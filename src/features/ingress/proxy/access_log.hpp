@@ -25,7 +25,7 @@ class AccessLog {
   explicit AccessLog(Env env) : env_(env), has_lines_(env.executor) {}
   ~AccessLog();
 
-  // Takes the file over; -1: nothing is written.
+  // Takes ownership of `fd`. With -1, nothing is written.
   void write_to(int fd);
   void add(const AccessLogEntry& entry);
   // Writes the buffered lines.
@@ -40,7 +40,7 @@ class AccessLog {
   Signal has_lines_;
 };
 
-// Quotes and what is not printable become \xNN: a line stays one line.
+// Escapes quotes, backslashes and control characters as \xNN.
 std::string escape_for_log(std::string_view text);
 
 }  // namespace skiff::ingress

@@ -15,8 +15,8 @@ constexpr std::size_t kTunnelSlotBytes = 192 * 1024, kMaxTunnelRequestBytes = 16
 
 }  // namespace
 
-// These connections give way only to each other, so they must leave file descriptors (two for each)
-// and connections for other requests.
+// These connections are evicted only for each other, so they must leave file descriptors (two for
+// each) and connections for other requests.
 std::size_t tunnel_slots() {
   const auto descriptors = static_cast<std::size_t>(::sysconf(_SC_OPEN_MAX));
   return std::min({MemoryMonitor::limit() / 4 / kTunnelSlotBytes, descriptors / 3,

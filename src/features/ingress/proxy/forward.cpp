@@ -150,7 +150,7 @@ Task<void> Forwarder::handle(http::Request request, http::Exchange& exchange) {
   state.request = std::move(request);
   auto* body = dynamic_cast<http::BodyReader*>(&exchange);
   if (body != nullptr && body->body_follows()) state.body = body;
-  // Written also when the client leaves and this coroutine is ended.
+  // Also written if the client disconnects and this coroutine is cancelled.
   const ScopeExit log_request([&] { log_.add(state.log_entry); });
   std::string queue;
   if (!routing_.find_on_loop(state.request, state, queue)) {

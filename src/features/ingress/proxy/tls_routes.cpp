@@ -47,7 +47,7 @@ bool Forwarder::admits(const http::ConnectionInfo& connection) {
 
 Task<void> Forwarder::relay(const http::RawConnection* connection) {
   const http::ConnectionInfo& info = *connection->info;
-  const std::shared_ptr<const Router> router = routing_.router();  // keeps the route
+  const std::shared_ptr<const Router> router = routing_.router();  // keeps the route alive
   const auto* listener = router->find_listener(info.local_port, info.server_name);
   // The listener may have changed during the handshake.
   if (listener == nullptr || action_of(*listener) != connection->action) co_return;

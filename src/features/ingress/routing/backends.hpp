@@ -39,7 +39,7 @@ class Backends {
  public:
   explicit Backends(Env env) : env_(env) {}
 
-  // The "pools" of a frame: those it names are replaced, or gone when null.
+  // Applies the "pools" of a frame: replaces each entry, or removes it if it is null.
   void update(const api::Value& pools);
 
   // Picks the less loaded of two random endpoints. Returns null if all were already tried.

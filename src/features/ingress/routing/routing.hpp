@@ -8,7 +8,7 @@
 namespace skiff::ingress {
 
 struct RouteMatch {
-  std::shared_ptr<const Router> router;  // keeps `route`
+  std::shared_ptr<const Router> router;  // keeps `route` alive
   const Route* route = nullptr;
   std::vector<std::string> groups;  // for the route's rewrite_template
 };

@@ -243,7 +243,7 @@ std::vector<std::string> GatewayController::node_addresses_of(const GatewayResul
   if (!result.on_nodes) return out;
   const auto serves = [&](corev1::Node node) {
     return std::ranges::any_of(result.listeners, [&](const ListenerResult& listener) {
-      return find_node_port(node, listener.node_port).value_or(NodePort()).error.empty();
+      return find_proxy_port(node, listener.proxy_port).value_or(ProxyPort()).error.empty();
     });
   };
   const auto addresses = controllers::node_addresses(nodes_, {}, serves);
@@ -265,12 +265,12 @@ Task<Result<void>> GatewayController::sync_gateway(Ptr<gatewayv1::Gateway> gatew
     } else {
       const char* reason =
           result.requested_address.empty() ? "AddressNotAssigned" : "AddressNotUsable";
-      refute(result.conditions, {"Programmed", false, reason,
+      override_true_condition(result.conditions, {"Programmed", false, reason,
                                  "The Gateway has no Service: " + address.error().message});
       outcome->requeue_after = kGatewayPollPeriod;
     }
   }
-  apply_node_ports(result, nodes_.list());
+  apply_proxy_ports(result, nodes_.list());
   Document<gatewayv1::GatewayStatus> status = listeners_status(*gateway, result, now());
   status.edit().addresses().reset();
   for (const std::string& address : addresses) {
@@ -296,7 +296,7 @@ Task<void> GatewayController::sync_listener_owners(const GatewayInputs* inputs,
     const ListenerOwner owner(set->json());
     unsupported_.report(*set, unsupported_in_gateway(owner));
     GatewayResult result = found->second;
-    apply_node_ports(result, nodes_.list());
+    apply_proxy_ports(result, nodes_.list());
     auto storing = sets.store_status(set, listeners_status(owner, result, now()), outcome);
     retry_if_failed(co_await std::move(storing), outcome);
   }
@@ -321,7 +321,7 @@ Task<void> GatewayController::sync_routes(const GatewayInputs* inputs,
     const auto found = results->routes.find(route_name(*route));
     if (found != results->routes.end()) {
       parents = found->second;
-      unsupported_.report(*route, unsupported_in_http_route(*route));
+      unsupported_.report(*route, unsupported_in_route(*route));
     } else if (route->status().parents().empty()) {
       continue;
     }

@@ -98,7 +98,7 @@ Document<GatewaySlice> desired_slice(const Ptr<corev1::Service>& service, std::u
       .set_protocol(corev1::Protocol::kTCP);
   for (const auto node : nodes.all()) {
     if (out->endpoints().size() == kMaxNodes) break;
-    const std::optional<NodePort> open = find_node_port(*node, own);
+    const std::optional<ProxyPort> open = find_proxy_port(*node, own);
     const auto address = node->status().addresses().find_if([&](corev1::NodeAddress a) {
       return a.type() == "InternalIP" && is_v6(a.address()) == v6;
     });

@@ -76,28 +76,28 @@ bool is_programmed(const ListenerResult& listener) {
                              [](const Condition& c) { return c.type == "Programmed" && c.status; });
 }
 
-void apply_node_ports(ListenerResult& listener, std::span<const Ptr<corev1::Node>> nodes) {
+void apply_proxy_ports(ListenerResult& listener, std::span<const Ptr<corev1::Node>> nodes) {
   std::string error;
   bool any_reports = false;  // a node without a kubelet cannot
   for (const Ptr<corev1::Node>& node : nodes) {
     if (!api::is_ready(*node)) continue;
     any_reports |= node->annotations().contains(kPortsAnnotation);
-    const std::optional<NodePort> port = find_node_port(*node, listener.node_port);
+    const std::optional<ProxyPort> port = find_proxy_port(*node, listener.proxy_port);
     if (port && port->error.empty()) return;
     if (port) error = port->error;
   }
   if (!error.empty()) {
-    refute(listener.conditions, {"Accepted", false, "PortUnavailable", error});
-    refute(listener.conditions, {"Programmed", false, "Pending", error});
-  } else if (any_reports || is_own_port(listener.node_port)) {
-    refute(listener.conditions, {"Programmed", false, "Pending", "No node has opened the port"});
+    override_true_condition(listener.conditions, {"Accepted", false, "PortUnavailable", error});
+    override_true_condition(listener.conditions, {"Programmed", false, "Pending", error});
+  } else if (any_reports || is_own_port(listener.proxy_port)) {
+    override_true_condition(listener.conditions, {"Programmed", false, "Pending", "No node has opened the port"});
   }
 }
 
 }  // namespace
 
-std::optional<NodePort> find_node_port(corev1::Node node, std::uint16_t number) {
-  for (NodePort& port : node_ports(node)) {
+std::optional<ProxyPort> find_proxy_port(corev1::Node node, std::uint16_t number) {
+  for (ProxyPort& port : proxy_ports(node)) {
     if (port.number == number || (port.for_ingresses && number == (port.tls ? 443 : 80))) {
       return std::move(port);
     }
@@ -105,18 +105,18 @@ std::optional<NodePort> find_node_port(corev1::Node node, std::uint16_t number) 
   return std::nullopt;
 }
 
-void refute(Conditions& conditions, Condition refutation) {
-  const auto found = std::ranges::find(conditions, refutation.type, &Condition::type);
-  if (found != conditions.end() && found->status) *found = std::move(refutation);
+void override_true_condition(Conditions& conditions, Condition replacement) {
+  const auto found = std::ranges::find(conditions, replacement.type, &Condition::type);
+  if (found != conditions.end() && found->status) *found = std::move(replacement);
 }
 
-void apply_node_ports(GatewayResult& result, std::span<const Ptr<corev1::Node>> nodes) {
+void apply_proxy_ports(GatewayResult& result, std::span<const Ptr<corev1::Node>> nodes) {
   if (std::ranges::none_of(result.listeners, is_programmed)) return;
   for (ListenerResult& listener : result.listeners) {
-    if (is_programmed(listener)) apply_node_ports(listener, nodes);
+    if (is_programmed(listener)) apply_proxy_ports(listener, nodes);
   }
   if (std::ranges::any_of(result.listeners, is_programmed)) return;
-  refute(result.conditions, {"Programmed", false, "Pending", "No listener's port is open"});
+  override_true_condition(result.conditions, {"Programmed", false, "Pending", "No listener's port is open"});
 }
 
 Document<gatewayv1::GatewayClassStatus> class_status(gatewayv1::GatewayClass object, WallTime now) {

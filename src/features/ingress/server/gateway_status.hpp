@@ -10,13 +10,13 @@
 namespace skiff::ingress {
 
 // The entry of the node's port that serves `number`, which --ingress-ports may have replaced.
-std::optional<NodePort> find_node_port(corev1::Node node, std::uint16_t number);
+std::optional<ProxyPort> find_proxy_port(corev1::Node node, std::uint16_t number);
 
 // Replaces the condition of the same type if it is true.
-void refute(Conditions& conditions, Condition refutation);
+void override_true_condition(Conditions& conditions, Condition replacement);
 
 // Corrects the conditions of listeners whose port no ready node has opened.
-void apply_node_ports(GatewayResult& result, std::span<const Ptr<corev1::Node>> nodes);
+void apply_proxy_ports(GatewayResult& result, std::span<const Ptr<corev1::Node>> nodes);
 
 // `now` is the time of any transition. These keep what other controllers have written.
 Document<gatewayv1::GatewayClassStatus> class_status(gatewayv1::GatewayClass object, WallTime now);

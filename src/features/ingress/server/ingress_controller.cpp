@@ -95,7 +95,7 @@ class IngressController final : public controllers::LoopController {
 
   void report_closed_port(networkingv1::Ingress ingress) const {
     for (const auto& node : nodes_.all()) {
-      for (const NodePort& port : node_ports(*node)) {
+      for (const ProxyPort& port : proxy_ports(*node)) {
         if (!port.for_ingresses || port.error.empty()) continue;
         return event(ingress, "Warning", "PortNotAvailable",
                      "no address for this Ingress on " + node->name() + ": " + port.error);
@@ -118,7 +118,7 @@ class IngressController final : public controllers::LoopController {
     const controllers::ExposedPort ports[] = {{"http", "TCP", 80}, {"https", "TCP", 443}};
     // Clients would reach the program that has the port.
     const auto serves = [](corev1::Node node) {
-      return std::ranges::none_of(node_ports(node), [](const NodePort& port) {
+      return std::ranges::none_of(proxy_ports(node), [](const ProxyPort& port) {
         return port.for_ingresses && !port.error.empty();
       });
     };

@@ -57,7 +57,7 @@ class WarningPlugin final : public registry::AdmissionPlugin {
       if (has_builtin_class(store_, gateway)) out = unsupported_in_gateway(gateway);
     } else if (kind.is(kGatewayGroup, "httproutes") || kind.is(kGatewayGroup, "grpcroutes")) {
       const GatewayRoute route(object);
-      if (may_have_builtin_parent(route)) out = unsupported_in_http_route(route);
+      if (may_have_builtin_parent(route)) out = unsupported_in_route(route);
     }
     return out;
   }

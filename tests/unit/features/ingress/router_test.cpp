@@ -32,7 +32,7 @@ http::Request request(const std::string& host, const std::string& path) {
   return r;
 }
 
-std::string found(const Router& router, const http::Request& r, std::uint16_t port = 80) {
+std::string matched_name(const Router& router, const http::Request& r, std::uint16_t port = 80) {
   const Route* route = router.find(port, r);
   return route == nullptr ? "" : route->name;
 }
@@ -72,10 +72,10 @@ TEST_CASE("the most specific route matches") {
   };
   for (const Row& row : rows) {
     CAPTURE(row.host, row.path);
-    CHECK(found(router, request(row.host, row.path)) == row.route);
+    CHECK(matched_name(router, request(row.host, row.path)) == row.route);
   }
-  CHECK(found(router, request("any", "/"), 81) == "last");
-  CHECK(found(router, request("any", "/"), 82).empty());
+  CHECK(matched_name(router, request("any", "/"), 81) == "last");
+  CHECK(matched_name(router, request("any", "/"), 82).empty());
 }
 
 TEST_CASE("routes can match on method, headers and query parameters") {
@@ -88,13 +88,13 @@ TEST_CASE("routes can match on method, headers and query parameters") {
   by_query.query = {{"beta", "1"}};
   const Router router({plain, version, post, by_query});
   http::Request r = request("a", "/");
-  CHECK(found(router, r) == "plain");
+  CHECK(matched_name(router, r) == "plain");
   r.query.add("beta", "1");
-  CHECK(found(router, r) == "by query");
+  CHECK(matched_name(router, r) == "by query");
   r.headers.add("X-Version", "2");
-  CHECK(found(router, r) == "version");
+  CHECK(matched_name(router, r) == "version");
   r.method_name = "POST";
-  CHECK(found(router, r) == "post");
+  CHECK(matched_name(router, r) == "post");
 }
 
 TEST_CASE("a wildcard matches one label, or several if configured") {
@@ -102,10 +102,10 @@ TEST_CASE("a wildcard matches one label, or several if configured") {
   Route deep = route("deep", "*.example", "/");
   deep.multi_label_wildcard = true;
   const Router router({one, deep});
-  CHECK(found(router, request("x.a.example", "/")) == "one");
-  CHECK(found(router, request("x.y.a.example", "/")) == "deep");
-  CHECK(found(router, request("a.example", "/")) == "deep");
-  CHECK(found(router, request("example", "/")).empty());
+  CHECK(matched_name(router, request("x.a.example", "/")) == "one");
+  CHECK(matched_name(router, request("x.y.a.example", "/")) == "deep");
+  CHECK(matched_name(router, request("a.example", "/")) == "deep");
+  CHECK(matched_name(router, request("example", "/")).empty());
 }
 
 TEST_CASE("hop-by-hop headers are not forwarded") {
@@ -198,23 +198,23 @@ TEST_CASE("regular expressions are for whole paths and values") {
   Route invalid = route("invalid", "", "/([");
   invalid.pattern = true;
   const Router router({path, header, query, invalid});
-  CHECK(found(router, request("x", "/v12/cart")) == "path");
-  CHECK(found(router, request("x", "/old/v12/cart")).empty());
-  CHECK(found(router, request("x", "/([")).empty());
+  CHECK(matched_name(router, request("x", "/v12/cart")) == "path");
+  CHECK(matched_name(router, request("x", "/old/v12/cart")).empty());
+  CHECK(matched_name(router, request("x", "/([")).empty());
   http::Request with = request("x", "/a");
-  CHECK(found(router, with).empty());
+  CHECK(matched_name(router, with).empty());
   with.headers.add("Version", "v2");
-  CHECK(found(router, with) == "header");
+  CHECK(matched_name(router, with) == "header");
   with.headers.set("Version", "v22");
-  CHECK(found(router, with).empty());
+  CHECK(matched_name(router, with).empty());
   with.query.add("color", "gray");
-  CHECK(found(router, with) == "query");
+  CHECK(matched_name(router, with) == "query");
 }
 
 TEST_CASE("a request that is too expensive to match gets no route") {
   Route pattern = route("pattern", "", "/.*a[ab]{999}[ab]{999}[ab]{999}c");
   pattern.pattern = true;
   const Router router({pattern, route("any", "", "/")});
-  CHECK(found(router, request("a", "/" + std::string(100, 'a'))) == "any");
-  CHECK(found(router, request("a", "/" + std::string(60'000, 'a'))).empty());
+  CHECK(matched_name(router, request("a", "/" + std::string(100, 'a'))) == "any");
+  CHECK(matched_name(router, request("a", "/" + std::string(60'000, 'a'))).empty());
 }
