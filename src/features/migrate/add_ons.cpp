@@ -116,7 +116,7 @@ void add_dependents(const std::vector<Object>& objects, std::set<std::string>& u
 }
 
 // Returns true if that completes the object's deletion.
-bool remove_finalizers(Object& object, bool own_cloud_controller) {
+bool remove_finalizers(Object& object, bool k3s_cloud_controller) {
   const auto is_of_k3s = [&](const std::string& name) {
     if (object.is<corev1::Node>()) {
       return name == "wrangler.cattle.io/node" ||
@@ -124,7 +124,7 @@ bool remove_finalizers(Object& object, bool own_cloud_controller) {
     }
     if (object.is<corev1::Service>()) {
       return name == "svccontroller.k3s.cattle.io/daemonset" ||
-             (own_cloud_controller && name == "service.kubernetes.io/load-balancer-cleanup");
+             (k3s_cloud_controller && name == "service.kubernetes.io/load-balancer-cleanup");
     }
     return object.group == "helm.cattle.io" && name == "wrangler.cattle.io/on-helm-chart-remove";
   };
@@ -133,7 +133,7 @@ bool remove_finalizers(Object& object, bool own_cloud_controller) {
 }
 
 // k3s' cloud controller sets the provider ID of the nodes.
-bool has_own_cloud_controller(const std::vector<Object>& objects) {
+bool has_k3s_cloud_controller(const std::vector<Object>& objects) {
   return std::ranges::none_of(objects, [](const Object& object) {
     if (!object.is<corev1::Node>()) return false;
     const std::string& provider = corev1::Node(object.document).spec().provider_id();
@@ -159,7 +159,7 @@ AddOns remove_add_ons(std::vector<Object>& objects) {
     out.traefik_kept_for = user->to_string();
   }
   const bool removes_traefik = had_traefik && out.traefik_kept_for.empty();
-  const bool own_cloud_controller = has_own_cloud_controller(objects);
+  const bool k3s_cloud_controller = has_k3s_cloud_controller(objects);
   std::set<std::string> uids;
   for (Object& object : objects) {
     const std::string addon = addon_of(object);
@@ -168,7 +168,7 @@ AddOns remove_add_ons(std::vector<Object>& objects) {
     if (is_always_kept(object)) continue;
     const bool replaced = std::ranges::count(kReplacedAddons, addon) != 0 ||
                           (removes_traefik && is_of_traefik_release(object));
-    if (!replaced && !is_generated(object) && !remove_finalizers(object, own_cloud_controller)) {
+    if (!replaced && !is_generated(object) && !remove_finalizers(object, k3s_cloud_controller)) {
       continue;
     }
     uids.insert(object.view().uid());

@@ -56,7 +56,7 @@ Result<std::vector<CopiedTree>> copied_trees(const K3sDirectory& k3s, const Plan
 
 // Whether a copy of `file` in `directory` would be a reflink, which takes no space. The trial copy
 // has no name.
-bool is_reflinked(int file, const std::string& directory) {
+bool can_reflink(int file, const std::string& directory) {
   const UniqueFd copy(::open(directory.c_str(), O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600));
   return copy && ::ioctl(copy.get(), FICLONE, file) == 0;
 }
@@ -67,7 +67,7 @@ Result<std::uint64_t> size_of_copy(const CopiedTree& tree, const std::string& di
   const auto count = [&](const sys::TreeEntry& entry, int fd) -> Result<void> {
     struct stat status {};
     if (fd < 0 || ::fstat(fd, &status) != 0) return {};
-    if (entry.size > 0 && !reflinked) reflinked = is_reflinked(fd, directory);
+    if (entry.size > 0 && !reflinked) reflinked = can_reflink(fd, directory);
     if (entry.size == 0 || !*reflinked) bytes += static_cast<std::uint64_t>(status.st_blocks) * 512;
     return {};
   };

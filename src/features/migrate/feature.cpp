@@ -53,7 +53,7 @@ Task<Result<void>> run_migration(Env env, Request request) {
   SKIFF_CO_TRY(K3sDirectory k3s, K3sDirectory::open(request.from));
   request.node_only = request.node_only || !k3s.is_server();
   SKIFF_CO_CHECK(check_directories(request, k3s));
-  const std::string user = k3s.find_user();
+  const std::string user = k3s.find_process_using();
   if (!user.empty() && !request.dry_run) {
     co_return Error{Code::conflict, "process " + user + " is using " + k3s.path() +
                                         "; stop k3s and its pods with k3s-killall.sh"};

@@ -175,7 +175,7 @@ Task<Result<void>> import_plan(Env env, Request request, K3sDirectory k3s, Plan 
   SKIFF_CO_CHECK(record.write(stage.path()));
   SKIFF_CO_CHECK(destination.flush());
   // Copying can take long.
-  if (const std::string user = k3s.find_user(); !user.empty()) {
+  if (const std::string user = k3s.find_process_using(); !user.empty()) {
     co_return Error{Code::conflict,
                     "process " + user + " began to use " + k3s.path() + " meanwhile"};
   }

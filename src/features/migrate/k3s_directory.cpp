@@ -65,7 +65,7 @@ bool K3sDirectory::has(const std::string& relative_path) const {
   return ::access((path_ + "/" + relative_path).c_str(), F_OK) == 0;
 }
 
-std::string K3sDirectory::find_user() const {
+std::string K3sDirectory::find_process_using() const {
   std::error_code ec;  // processes end meanwhile
   for (const fs::path& process : entries_of("/proc", ec)) {
     const auto pid = parse_integer(process.filename().string());

@@ -27,7 +27,7 @@ class K3sDirectory {
 
   // "PID (NAME)" of a process that runs one of its programs or has one of its files open, as k3s
   // and the shims of its containers do; "" if there is none.
-  std::string find_user() const;
+  std::string find_process_using() const;
   // When k3s last wrote the files that it writes at each start. A running k3s writes its datastore
   // every few seconds.
   std::optional<WallTime> last_start() const;

@@ -39,8 +39,8 @@ struct DecodedObjects {
   std::vector<std::string> unsupported;  // "KEY: REASON" for each value that skiff cannot serve
 };
 
-// Leaves out Events, PodCertificateRequests, which kubelets repeat, and kube-apiserver's private
-// keys of the datastore. Fails if a value cannot be decrypted.
+// Leaves out Events, PodCertificateRequests, which kubelets recreate, and kube-apiserver's internal
+// entries, such as allocation ranges. Fails if a value cannot be decrypted.
 Result<DecodedObjects> decode_objects(Datastore datastore, const Decryption& decryption);
 
 // Gives each object a revision above `after`.
