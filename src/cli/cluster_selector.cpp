@@ -25,7 +25,7 @@ bool is_node_data_dir(const std::string& data_dir) {
          fs::exists(data_dir + "/pki/ca.crt", ec);
 }
 
-// A node holds a lock on its data directory (process::wait_for_predecessor()).
+// A node holds a lock on its data directory (process::lock_data_dir()).
 bool is_node_running(const std::string& data_dir) {
   const UniqueFd directory(::open(data_dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   return directory && ::flock(directory.get(), LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK;
@@ -216,7 +216,7 @@ Result<ClusterFlags> resolve_cluster(ClusterFlags given) {
   return ClusterFlags{"", target->kubeconfig, target->context};
 }
 
-void use_invoking_users_cluster() {
+void set_default_kubeconfig() {
   if (!getenv_or_empty("KUBECONFIG").empty()) return;
   const bool custom = node_data_dir() != default_data_dir();  // kubectl knows only the default
   if (!sudo_user() && !custom) return;

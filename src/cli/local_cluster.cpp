@@ -36,7 +36,7 @@ bool is_valid_cluster_name(const std::string& name) {
          });
 }
 
-// Fields of /proc/PID/stat after the name, which may hold anything: state, parent, ...
+// The state and the parent PID from /proc/PID/stat. They follow the name, which may hold anything.
 std::vector<std::string> stat_fields(pid_t pid) {
   std::string text;
   const std::string path = "/proc/" + std::to_string(pid) + "/stat";

@@ -49,8 +49,9 @@ struct ClusterSelector {
 };
 
 // Under sudo, points $KUBECONFIG at the invoking user's kubeconfig if that selects a local cluster.
-// For the built-in kubectl, which has its own flags.
-void use_invoking_users_cluster();
+// Also points it at the kubeconfig of a node with a custom data directory. Does nothing if it is
+// set. For the built-in kubectl, which has its own flags.
+void set_default_kubeconfig();
 
 // The built-in kubectl's flags that select a cluster; each may be empty.
 struct ClusterFlags {

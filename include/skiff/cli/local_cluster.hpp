@@ -90,8 +90,8 @@ class LocalCluster {
  public:
   static constexpr const char* kSettingsFile = "cluster.yaml";
 
-  // The existing cluster of that name, or else a new one in clusters_directory(). bad_request when
-  // `name` cannot be a host's name (RFC 1123 label).
+  // The existing cluster of that name, or else a new one in clusters_directory(). Fails with
+  // bad_request unless `name` is an RFC 1123 label of at most 40 characters.
   static Result<LocalCluster> named(const std::string& name);
   // Opens the cluster in an existing directory. Used by its supervisor.
   static LocalCluster at(const std::string& directory);

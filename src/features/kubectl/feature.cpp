@@ -37,7 +37,7 @@ class KubectlFeature final : public Feature {
 }  // namespace
 
 int run_as_subcommand(EntryPoint main, std::vector<std::string> args) {
-  cli::use_invoking_users_cluster();
+  cli::set_default_kubeconfig();
   return run_with_local_clusters(main, std::move(args));
 }
 

@@ -17,14 +17,14 @@ namespace {
 
 namespace fs = std::filesystem;
 
-const char* const kOwn = R"(
+const char* const kServerConfig = R"(
 clusters: [{name: skiff, cluster: {server: "https://127.0.0.1:6443"}}]
 users: [{name: admin, user: {token: t}}]
 contexts: [{name: skiff, context: {cluster: skiff, user: admin}}]
 current-context: skiff
 )";
 
-const char* const kTheirs = R"(
+const char* const kUserConfig = R"(
 apiVersion: v1
 kind: Config
 preferences: {colors: true}
@@ -46,32 +46,32 @@ std::string read(const fs::path& path) {
 }  // namespace
 
 TEST_CASE("kubeconfig: adding and removing a context preserves the rest") {
-  Value config = yaml(kTheirs);
-  CHECK(add_context(config, yaml(kOwn), "skiff-a") == "skiff-a");
+  Value config = yaml(kUserConfig);
+  CHECK(add_context(config, yaml(kServerConfig), "skiff-a") == "skiff-a");
   CHECK(config["current-context"].as_string() == "work");
   config.set("current-context", "skiff-a");
   CHECK(config["contexts"].size() == 2);
   CHECK(config["contexts"][1]["context"]["user"].as_string() == "skiff-a");
   CHECK(config["users"][1]["user"]["token"].as_string() == "t");
   const Value once = config;
-  CHECK(add_context(config, yaml(kOwn), "skiff-a") == "skiff-a");
+  CHECK(add_context(config, yaml(kServerConfig), "skiff-a") == "skiff-a");
   CHECK(config == once);
-  CHECK(remove_context(config, yaml(kOwn), "skiff-a", "work"));
-  CHECK(config == yaml(kTheirs));
-  CHECK_FALSE(remove_context(config, yaml(kOwn), "skiff-a", "work"));
+  CHECK(remove_context(config, yaml(kServerConfig), "skiff-a", "work"));
+  CHECK(config == yaml(kUserConfig));
+  CHECK_FALSE(remove_context(config, yaml(kServerConfig), "skiff-a", "work"));
 }
 
 TEST_CASE("kubeconfig: a deleted previous context is not restored") {
   Value config = Value::object();
-  add_context(config, yaml(kOwn), "one");
+  add_context(config, yaml(kServerConfig), "one");
   config.set("current-context", "one");
-  CHECK(remove_context(config, yaml(kOwn), "one", "was"));
+  CHECK(remove_context(config, yaml(kServerConfig), "one", "was"));
   CHECK(config["current-context"].as_string().empty());
   // If the user has since switched contexts, that choice is kept.
-  add_context(config, yaml(kOwn), "one");
-  add_context(config, yaml(kOwn), "two");
+  add_context(config, yaml(kServerConfig), "one");
+  add_context(config, yaml(kServerConfig), "two");
   config.set("current-context", "two");
-  CHECK(remove_context(config, yaml(kOwn), "one", ""));
+  CHECK(remove_context(config, yaml(kServerConfig), "one", ""));
   CHECK(config["current-context"].as_string() == "two");
 }
 
@@ -95,11 +95,11 @@ TEST_CASE("kubeconfig: files are replaced atomically") {
   test::Directory d;
   const fs::path file = d.path + "/config";
   const auto add = [](Value& config) {
-    add_context(config, yaml(kOwn), "skiff");
+    add_context(config, yaml(kServerConfig), "skiff");
     return true;
   };
   SECTION("a link is followed, and the mode stays") {
-    std::ofstream(file) << kTheirs;
+    std::ofstream(file) << kUserConfig;
     ::chmod(file.c_str(), 0640);
     fs::create_symlink(file, d.path + "/link");
     REQUIRE(test::ok(change_kubeconfig(d.path + "/link", add)));
@@ -108,8 +108,8 @@ TEST_CASE("kubeconfig: files are replaced atomically") {
     REQUIRE(::stat(file.c_str(), &st) == 0);
     CHECK((st.st_mode & 07777U) == 0640);
     Value now = yaml(read(file));
-    CHECK(remove_context(now, yaml(kOwn), "skiff", "work"));
-    CHECK(now == yaml(kTheirs));
+    CHECK(remove_context(now, yaml(kServerConfig), "skiff", "work"));
+    CHECK(now == yaml(kUserConfig));
   }
   SECTION("a new one is for its owner alone") {
     const std::string fresh = d.path + "/new/config";
