@@ -142,12 +142,12 @@ class Demo final : public http::Handler {
     }
     if (request.path == "/memory") {
       const auto mb = static_cast<std::size_t>(query_number(request.query, "mb", 0, 1 << 20));
-      ballast_.assign(mb << 20U, 'x');
+      held_memory_.assign(mb << 20U, 'x');
       co_return http::Response::text(200, "holding " + std::to_string(mb) + " MB\n");
     }
     if (request.path == "/exit") {
-      exit_code_ = static_cast<int>(query_number(request.query, "code", 0, 255));
-      asio::post(io_, [code = exit_code_] { std::exit(code); });
+      const auto code = static_cast<int>(query_number(request.query, "code", 0, 255));
+      asio::post(io_, [code] { std::exit(code); });
       co_return http::Response::text(200, "bye\n");
     }
     co_return http::Response::text(404,
@@ -174,8 +174,7 @@ class Demo final : public http::Handler {
   TimePoint started_ = env_.clock->now();
   bool failed_ = false;
   bool stopping_ = false;
-  int exit_code_ = 0;
-  std::string ballast_;
+  std::string held_memory_;
 };
 
 struct Program {
@@ -226,12 +225,11 @@ Task<void> fetch(Program* program, std::string url, int* exit_code) {
   if (result->status >= 400) *exit_code = 1;
 }
 
-int run(Program& program, Task<void> task) {
+void run_task(Program& program, Task<void> task) {
   asio::co_spawn(program.io, std::move(task), [](std::exception_ptr error) {
     if (error) std::rethrow_exception(error);
   });
   program.io.run();
-  return 0;
 }
 
 }  // namespace
@@ -257,11 +255,11 @@ int demo_main(std::vector<std::string> args) {
   Program program;
   int exit_code = 0;
   if (positional->size() == 2 && positional->front() == "get") {
-    run(program, fetch(&program, positional->back(), &exit_code));
+    run_task(program, fetch(&program, positional->back(), &exit_code));
   } else if (positional->size() == 2 && positional->front() == "dns") {
     std::fputs(resolve_host(positional->back()).c_str(), stdout);
   } else if (positional->empty()) {
-    run(program, serve(&program, settings, &exit_code));
+    run_task(program, serve(&program, settings, &exit_code));
   } else {
     std::fprintf(stderr, "skiff demo: unknown tool \"%s\"; --help lists them\n",
                  positional->front().c_str());

@@ -337,7 +337,7 @@ Task<Result<api::Value>> run_prune(Env env, Arguments args) {
 }
 
 // Returns the path of the archive to import. `directory` is where a temporary one may be created.
-Result<std::string> find_archive(Arguments& args, ImageSpool& spool, const std::string& directory) {
+Result<std::string> prepare_archive(Arguments& args, ImageSpool& spool, const std::string& directory) {
   const std::string& source = args.positional[1];
   if (args.positional[0] == "load") {
     const auto reference = runtime::ImageReference::parse(source);
@@ -379,7 +379,7 @@ Task<Result<api::Value>> execute_image_command(Env env, Arguments args) {
   const bool via_api_server = args.data_dir.empty();
   ImageSpool spool;
   if (verb == "import") {
-    SKIFF_CO_TRY(positional[0], find_archive(args, spool, target.data_dir));
+    SKIFF_CO_TRY(positional[0], prepare_archive(args, spool, target.data_dir));
   }
   http::Query query;
   if (verb == "import")

@@ -12,7 +12,7 @@ namespace skiff::commands {
 std::string pull_bar(const runtime::PullProgress& progress);
 
 // Both run until cancelled, and do nothing unless standard error is a terminal. Arguments must
-// outlive them. `pulls` requests /images/pulls from a server's kubelet API.
+// outlive them. `pulls` requests /images/pulls from a node's kubelet API.
 Task<void> show_pull_progress(Env env, const runtime::ImageStore* store);
 Task<void> show_pull_progress(Env env, http::Client* http, http::ClientRequest pulls,
                               std::string ref);

@@ -6,8 +6,8 @@
 
 namespace skiff::commands {
 
-// `skiff image import|load|pull|ls|rm|tag|prune`: speaks to the running server; with none running,
-// works on the store itself.
+// `skiff image import|load|pull|ls|rm|tag|prune`: calls the running node, or opens the image store
+// directly if none is running.
 int image_main(std::vector<std::string> args);
 // `skiff server remove NAME`.
 int server_remove_main(std::vector<std::string> args);
