@@ -103,7 +103,7 @@ std::string any_address(const std::string& pod_bridge, bool v6) {
   return out;
 }
 
-// Whether the machine has it, on another link than `pod_bridge`.
+// Whether the machine has `address` on a link that is not one of the pod network's.
 bool has_address(const std::string& address, const std::string& pod_bridge) {
   ifaddrs* list = nullptr;
   if (::getifaddrs(&list) != 0) return true;  // unknown: assume no change

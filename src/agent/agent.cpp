@@ -38,7 +38,7 @@ class Agent {
                      options_.data_dir, options_.node_name),
         env_(supervision_.env()),
         tasks_(env_.executor) {
-    process::publish_process(metrics_);
+    process::publish_process_metrics(metrics_);
   }
 
   Task<void> run(int* exit_code) {
@@ -57,14 +57,14 @@ class Agent {
         auto address_changed = watch_address(exit_code);
         co_await race(std::move(address_changed), std::move(signaled));
         if (*exit_code == process::kRestartExitCode)
-          signals.clear();  // one now ends the process instead
+          signals.clear();  // a signal now ends the process instead
       } else {
         co_await std::move(signaled);
       }
       log::info("agent", "stopping; pods keep running");
     }
     supervision_.stop_restarting();
-    if (worker_) co_await worker_->kill_pods();
+    if (worker_) co_await worker_->kill_pods_on_host_shutdown();
     asio::steady_timer timeout(env_.executor);
     process::exit_if_stuck(&timeout, [this] {
       std::string out;
@@ -94,7 +94,7 @@ class Agent {
   Task<Result<void>> start() {
     SKIFF_CO_CHECK(process::claim_data_dir(options_.data_dir));
     // If the previous process keeps running, a later step fails with a specific error.
-    co_await process::wait_for_predecessor(env_.clock, options_.data_dir);
+    co_await process::lock_data_dir(env_.clock, options_.data_dir);
     process::free_space_if_full(options_.data_dir);
     if (options_.kubelet_only()) {
       SKIFF_CO_CHECK(co_await start_with_kubeconfig());
@@ -112,7 +112,7 @@ class Agent {
 
   Task<Result<void>> start_with_servers() {
     auto resolving = resolve_servers(env_, options_.servers);
-    ranges_.server_addresses = co_await std::move(resolving);
+    addresses_.server_addresses = co_await std::move(resolving);
     choose_node_ip();
     choose_second_node_ip();
     connection_ = std::make_unique<ServerConnection>(env_, clock_, options_);
@@ -124,14 +124,14 @@ class Agent {
     client::Client* pods_client = &connection_->client();
     if (options_.autonomous) pods_client = offline_client_.get();
     worker_ =
-        std::make_unique<Worker>(env_, options_, ranges_, *pods_client, offline_client_.get());
+        std::make_unique<Worker>(env_, options_, addresses_, *pods_client, offline_client_.get());
     worker_->problems().add_source([this]() -> NodeProblems::Problem {
       if (!offline_store_->failing()) return {};
       return {"failed to write the offline cache, so pods may not start without a server",
               "free disk space in " + options_.data_dir + ", and see the log"};
     });
     SKIFF_CO_CHECK(co_await start_worker());
-    connection_->start(tasks_, ranges_.cluster,
+    connection_->start(tasks_, addresses_.cluster,
                        [this] { worker_->set_identity(worker_identity()); });
     co_return Result<void>();
   }
@@ -140,15 +140,15 @@ class Agent {
     kubeconfig_ = std::make_unique<KubeconfigConnection>(env_, options_);
     SKIFF_CO_TRY(options_.server, co_await kubeconfig_->load());
     auto resolving = resolve_servers(env_, {options_.server});
-    ranges_.server_addresses = co_await std::move(resolving);
+    addresses_.server_addresses = co_await std::move(resolving);
     choose_node_ip();
     const bool v6 = (options_.node_ip + options_.second_node_ip).find(':') != std::string::npos;
     if (v6 && options_.bind_address == "0.0.0.0") options_.bind_address = "::";
     process::exempt_cluster_from_proxy(options_);
     SKIFF_CO_CHECK(co_await kubeconfig_->open());
-    ranges_.cluster_dns = kubeconfig_->cluster_dns();
+    addresses_.cluster_dns = kubeconfig_->cluster_dns();
     supervision_.start(tasks_, kubeconfig_->client(), true);
-    worker_ = std::make_unique<Worker>(env_, options_, ranges_, kubeconfig_->client());
+    worker_ = std::make_unique<Worker>(env_, options_, addresses_, kubeconfig_->client());
     worker_->problems().add_source([this] { return kubeconfig_->problem(); });
     SKIFF_CO_CHECK(co_await start_worker());
     kubeconfig_->start(tasks_, [this] { worker_->set_identity(worker_identity()); });
@@ -191,7 +191,7 @@ class Agent {
 
   void choose_node_ip() {
     node_ip_detected_ = options_.node_ip.empty();
-    for (const netlink::IpAddress& server : ranges_.server_addresses) {
+    for (const netlink::IpAddress& server : addresses_.server_addresses) {
       if (server.loopback()) continue;  // other machines could not reach that source address
       if (options_.node_ip.empty()) options_.node_ip = source_address_for(server.to_string());
     }
@@ -225,10 +225,10 @@ class Agent {
       options_.pod_network_addresses = s["pod-network-addresses"].as_string();
     }
     process::exempt_cluster_from_proxy(options_);
-    SKIFF_TRY(ranges_.cluster, Ranges::parse(options_.cluster_cidr));
-    SKIFF_TRY(ranges_.service, Ranges::parse(options_.service_cidr));
+    SKIFF_TRY(addresses_.cluster, Ranges::parse(options_.cluster_cidr));
+    SKIFF_TRY(addresses_.service, Ranges::parse(options_.service_cidr));
     const auto second = netlink::IpAddress::parse(options_.second_node_ip);
-    if (second && ranges_.cluster.of(second->v6) == nullptr) options_.second_node_ip.clear();
+    if (second && addresses_.cluster.of(second->v6) == nullptr) options_.second_node_ip.clear();
     if (uses_ipv6(options_) && options_.bind_address == "0.0.0.0") options_.bind_address = "::";
     return {};
   }
@@ -262,9 +262,9 @@ class Agent {
   process::Supervision supervision_;
   Env env_;
   TaskGroup tasks_;
-  WorkerCidrs ranges_;
+  WorkerAddresses addresses_;
   std::unique_ptr<ServerConnection> connection_;
-  std::unique_ptr<KubeconfigConnection> kubeconfig_;  // replaces it and the offline cache
+  std::unique_ptr<KubeconfigConnection> kubeconfig_;  // used in place of connection_
   std::unique_ptr<OfflineStore> offline_store_;
   std::unique_ptr<OfflineClient> offline_client_;
   std::unique_ptr<Worker> worker_;

@@ -17,7 +17,7 @@ inline std::string node_user(const std::string& node_name) { return "system:node
 // call.
 Task<Result<pki::KeyPair>> request_client_certificate(Env env, client::Client* client,
                                                       std::string node_name, pki::PrivateKey key);
-// For a new key.
+// Generates a new key.
 Task<Result<pki::KeyPair>> request_serving_certificate(Env env, client::Client* client,
                                                        std::string node_name,
                                                        std::vector<std::string> addresses);

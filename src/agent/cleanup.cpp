@@ -47,7 +47,7 @@ bool has_proxy_table() {
   return difference && difference->empty();
 }
 
-Task<Result<void>> kill_pods(Env env, std::string data_dir) {
+Task<Result<void>> remove_node_pods(Env env, std::string data_dir) {
   // The runtime creates its directories again if they were deleted.
   if (runtime_ran_since_boot(data_dir) && ::access(data_dir.c_str(), F_OK) != 0)
     SKIFF_CO_CHECK(process::claim_data_dir(data_dir));
@@ -126,7 +126,7 @@ Task<Result<void>> undo_kernel_changes(Env env, std::string data_dir,
                                        std::vector<std::string>* report) {
   const std::string state = process::runtime_state_dir(data_dir);
   begin_host_record(data_dir);
-  Result<void> outcome = co_await kill_pods(env, data_dir);
+  Result<void> outcome = co_await remove_node_pods(env, data_dir);
   for (const Result<void>& step :
        {remove_tables(), remove_links(*report), firewall::remove_rules(),
         kernel_record(data_dir).undo(*report), process::unmount_below(state)}) {

@@ -12,7 +12,7 @@ namespace {
 
 constexpr Duration kReleaseCheckInterval = 60s;
 
-Task<Result<api::Release>> ask_for_release(client::HttpClient* client) {
+Task<Result<api::Release>> request_release(client::HttpClient* client) {
   http::ClientRequest request;
   request.url = "/version";
   request.timeout = 10s;
@@ -27,16 +27,16 @@ Task<Result<api::Release>> ask_for_release(client::HttpClient* client) {
 
 Task<void> follow_cluster_release(Env env, client::HttpClient* client) {
   for (Backoff backoff(1s, kReleaseCheckInterval);;) {
-    const Result<api::Release> theirs = co_await ask_for_release(client);
-    if (theirs) {
+    const Result<api::Release> cluster_release = co_await request_release(client);
+    if (cluster_release) {
       api::Emulation nearest;
-      nearest.release = std::clamp(*theirs, api::kOldestRelease, api::kNewestRelease);
+      nearest.release = std::clamp(*cluster_release, api::kOldestRelease, api::kNewestRelease);
       if (nearest.release != api::release() && api::emulate(nearest)) {
         log::info("agent", "following the cluster's Kubernetes version",
                   {{"version", nearest.release.text()}});
       }
     }
-    const Duration pause = theirs ? kReleaseCheckInterval : backoff.next();
+    const Duration pause = cluster_release ? kReleaseCheckInterval : backoff.next();
     co_await env.clock->sleep_for(pause);
   }
 }

@@ -7,7 +7,7 @@
 
 namespace skiff::agent {
 
-// Asks the API server for its version now and then, and emulates the nearest supported release.
+// Asks the API server for its version every minute, and emulates the nearest supported release.
 // Runs until it is cancelled; `client` outlives it.
 Task<void> follow_cluster_release(Env env, client::HttpClient* client);
 

@@ -22,12 +22,12 @@ constexpr const char* kComponentPodContainer = R"({
     "seccompProfile": {"type": "RuntimeDefault"}}})";
 
 std::string component_pod_manifest(const controllers::ComponentPods::Spec& spec) {
-  api::Value container = api::parse_json(kComponentPodContainer).value();
-  container.set("image", runtime::kPauseImage);
-  container.set("ports", spec.ports);
+  api::Document<api::corev1::Container> container(api::parse_json(kComponentPodContainer).value());
+  container.edit().set_image(runtime::kPauseImage);
+  container.edit().set_ports(api::ListView<api::corev1::ContainerPort>(spec.ports));
   api::Document<api::corev1::Pod> pod(api::parse_json(kComponentPodManifest).value());
   pod.edit().metadata().set_name(spec.name).set_labels(api::MapView<std::string>(spec.labels));
-  pod.edit().spec().containers().add(api::Document<api::corev1::Container>(std::move(container)));
+  pod.edit().spec().containers().add(std::move(container));
   return api::to_json(pod.json());
 }
 

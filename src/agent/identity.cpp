@@ -47,7 +47,7 @@ Task<Result<pki::KeyPair>> certify_node_key(Env env, client::Client* client,
   co_return co_await request_client_certificate(env, client, options.node_name, key);
 }
 
-// `refusal` is the answer to the token, which says how to release the name.
+// `refusal` is the error of the attempt with the token; it explains how to release the name.
 Task<Result<pki::KeyPair>> certify_imported_node(Env env, client::ClusterAccess access,
                                                  process::ServerOptions options, Error refusal) {
   const auto imported = pki::load_key_pair(pki_dir(options), process::kImportedNodePair);

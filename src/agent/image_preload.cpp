@@ -17,11 +17,11 @@ struct Archives {
   api::Value record;                            // {FILE: {"version": TEXT, "images": [NAME]}}
 };
 
-std::string record_of(const std::string& directory) { return directory + "/.imported"; }
+std::string import_record_path(const std::string& directory) { return directory + "/.imported"; }
 
 Archives scan_archives(const std::string& directory) {
   Archives out;
-  const auto text = files::read(record_of(directory));
+  const auto text = files::read(import_record_path(directory));
   if (auto record = text ? api::parse_json(*text) : text.error()) out.record = std::move(*record);
   std::error_code ec;
   for (const auto& entry : fs::directory_iterator(directory, ec)) {
@@ -78,7 +78,7 @@ Task<void> preload_images(Env env, runtime::ImageService* images, NodeProblems* 
     for (const std::string& image : names_of_images(*imported))
       entry.member("images").push_back(image);
     // If this fails, as on a read-only directory, the next start only imports the archive again.
-    auto save = [path = record_of(directory), text = api::to_json(record)] {
+    auto save = [path = import_record_path(directory), text = api::to_json(record)] {
       (void)files::write_private(path, text);
     };
     co_await env.blocking->run(std::move(save));

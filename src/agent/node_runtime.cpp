@@ -9,12 +9,12 @@
 namespace skiff::agent {
 namespace {
 
-std::string runtime_record(const std::string& data_dir) { return data_dir + "/cri-socket"; }
+std::string runtime_record_path(const std::string& data_dir) { return data_dir + "/cri-socket"; }
 
 }  // namespace
 
 std::string last_runtime_socket(const std::string& data_dir) {
-  const Result<std::string> socket = files::read(runtime_record(data_dir));
+  const Result<std::string> socket = files::read(runtime_record_path(data_dir));
   return socket ? *socket : "";
 }
 
@@ -46,7 +46,7 @@ Task<Result<void>> remove_all_pods(Env env, std::string data_dir) {
   Result<void> outcome = co_await runtime->recover();
   if (!outcome && !socket.empty()) {
     outcome = unavailable("failed to remove this node's pods: " + outcome.error().message +
-                          "; start that runtime, or remove " + runtime_record(data_dir) +
+                          "; start that runtime, or remove " + runtime_record_path(data_dir) +
                           " if none of them runs");
   }
   for (const runtime::SandboxStatus& sandbox : runtime->list_sandboxes()) {
@@ -68,7 +68,7 @@ Task<Result<void>> switch_runtime(Env env, std::string data_dir, std::string soc
   }
   log::info("agent", "changing the container runtime; existing containers are replaced");
   SKIFF_CO_CHECK(co_await remove_all_pods(env, data_dir));
-  co_return files::write_public(runtime_record(data_dir), socket);
+  co_return files::write_public(runtime_record_path(data_dir), socket);
 }
 
 }  // namespace skiff::agent

@@ -81,7 +81,7 @@ class OfflineStore {
   std::vector<CachedResponsePtr> evicted_;              // whose files have yet to be deleted
   Signal changed_;
   Mutex write_mutex_{env_.executor};
-  bool failing_ = false;  // the failure was logged
+  bool failing_ = false;  // the latest write failed
 };
 
 }  // namespace skiff::agent

@@ -82,7 +82,7 @@ void NodeProblems::append_unpublished(api::Value& warnings) const {
       "if the Node was deleted, restart skiff there; otherwise its log has the cause"));
 }
 
-sys::Finding check_controllers() {
+sys::Finding check_cgroup_controllers() {
   const auto layout = sys::detect_cgroup_layout(sys::real_system());
   std::vector<std::string> missing;
   for (const char* controller : {"cpu", "memory", "pids"}) {

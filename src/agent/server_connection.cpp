@@ -20,13 +20,13 @@ ServerConnection::ServerConnection(Env env, OffsetClock& clock, process::ServerO
 
 Task<Result<void>> ServerConnection::open() {
   constexpr Duration kRetry = 2s;
-  Result<NodeIdentity> found = co_await find_identity();
+  Result<NodeIdentity> found = co_await obtain_identity();
   while (!found && is_transient(found.error())) {
     log::warn("agent", "failed to obtain the node's certificates; retrying",
               {{"error", found.error()}});
     servers_.demote_current();
     co_await clock_.sleep_for(kRetry);
-    found = co_await find_identity();
+    found = co_await obtain_identity();
   }
   SKIFF_CO_TRY(identity_, std::move(found));
   client_ =
@@ -55,7 +55,7 @@ void ServerConnection::start(TaskGroup& group, netlink::Ranges pods,
 
 // Returns the identity in the data directory, after renewing it if necessary and possible. Only a
 // node that has not joined yet waits for a server for long.
-Task<Result<NodeIdentity>> ServerConnection::find_identity() {
+Task<Result<NodeIdentity>> ServerConnection::obtain_identity() {
   constexpr Duration kServerTimeout = 5s;
   auto known = load_node_identity(options_);
   const bool corrupt = !known && known.error().code == Code::invalid;
@@ -185,7 +185,7 @@ Task<void> ServerConnection::rotate_certificates() {
     }
     const Code code = applied ? Code::internal : applied.error().code;
     const bool outage = code == Code::unavailable || code == Code::timeout;
-    // Other errors may pass too, as when the certificate in use expired during a suspend.
+    // Other errors may be temporary too, as when the certificate in use expired during a suspend.
     backoff = outage ? Duration() : std::clamp(2 * backoff, kOutageRetry, kRetry);
     auto pause = clock_.sleep_for(std::max(backoff, kOutageRetry));
     co_await race(std::move(pause), changed_.wait());

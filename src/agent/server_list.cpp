@@ -117,7 +117,7 @@ Task<Result<api::Value>> ServerList::handshake(std::string cluster_id, process::
   }
 }
 
-Task<Result<void>> ServerList::fetch_time(http::Client* http, std::string url) {
+Task<Result<void>> ServerList::refresh_time_and_ca(http::Client* http, std::string url) {
   http::ClientRequest request;
   http::allow_proxy(request);
   request.url = url + "/skiff/v1/ca";
@@ -135,14 +135,14 @@ Task<Result<void>> ServerList::fetch_time(http::Client* http, std::string url) {
 // A wrong clock makes every certificate invalid. request_ca() then still gets an authenticated
 // time.
 Task<Result<void>> ServerList::check(http::Client* http, std::string url, std::string cluster_id) {
-  const Result<void> requested = co_await fetch_time(http, url);
+  const Result<void> requested = co_await refresh_time_and_ca(http, url);
   if (requested || requested.error().code != Code::unauthorized) co_return requested;
   auto pending_call = membership::request_ca(env_, url, cluster_id);
   const auto server_info = co_await with_timeout(clock_, kResponseTimeout, std::string("waiting"),
                                                  std::move(pending_call));
   if (!server_info) co_return server_info.error();
   sync_clock(*server_info);
-  co_return co_await fetch_time(http, url);
+  co_return co_await refresh_time_and_ca(http, url);
 }
 
 Task<bool> ServerList::fail_over(http::Client* http, std::string cluster_id) {

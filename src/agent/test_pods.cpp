@@ -22,7 +22,7 @@ constexpr const char* kTestPodName = "skiff-test-pod";
 constexpr const char* kTestPodNamespace = "kube-system";
 
 // The image has no libraries.
-bool runs_in_container() {
+bool can_run_in_container() {
 #ifdef SKIFF_DEMO_EXECUTABLE
   return true;
 #else
@@ -128,7 +128,7 @@ TestPods::TestPods(Env env, runtime::Runtime& runtime, Options options)
     : env_(env), runtime_(runtime), options_(std::move(options)), added_(env.executor) {}
 
 Task<Result<TestPodInfo>> TestPods::create() {
-  if (!runs_in_container()) {
+  if (!can_run_in_container()) {
     co_return Error{Code::method_not_allowed, "this build of skiff is not statically linked"};
   }
   Result<runtime::Image> image = co_await options_.image();

@@ -52,7 +52,7 @@ http::TlsServerOptions kubelet_tls(const membership::Identity& identity) {
 
 // CSI driver manifests mount /var/lib/kubelet, so alias `root` there unless another kubelet uses
 // that path.
-std::string kubelet_alias(const std::string& root, bool is_default_data_dir) {
+std::string ensure_kubelet_alias(const std::string& root, bool is_default_data_dir) {
   constexpr const char* kStandardRoot = "/var/lib/kubelet";
   std::error_code ec;
   if (is_default_data_dir &&
@@ -65,7 +65,7 @@ std::string kubelet_alias(const std::string& root, bool is_default_data_dir) {
 }
 
 // Log collectors expect /var/log/pods, which is not writable on every host.
-std::string pod_log_dir(const std::string& data_dir) {
+std::string ensure_pod_log_dir(const std::string& data_dir) {
   constexpr const char* kStandard = "/var/log/pods";
   (void)sys::create_host_directories(kStandard);
   if (::access(kStandard, W_OK) == 0) return kStandard;
@@ -94,7 +94,7 @@ Result<void> configure(const process::ServerOptions& options, kubelet::Options& 
   o.pod_security = options.node_pod_security_level;
   if (o.pod_security != api::pod_security::Level::privileged) o.node_log_dir.clear();
   if (!options.nameservers.empty()) o.cluster_dns = options.nameservers;
-  if (o.log_dir.empty()) o.log_dir = pod_log_dir(options.data_dir);
+  if (o.log_dir.empty()) o.log_dir = ensure_pod_log_dir(options.data_dir);
   // The kubelet would create them without a record. It reports a failure for each pod.
   (void)sys::create_host_directories(o.log_dir);
   (void)sys::create_host_directories(std::filesystem::path(o.log_dir).parent_path() / "containers");
@@ -132,11 +132,11 @@ Task<void> restart_kubelet(kubelet::Kubelet* kubelet, TaskGroup* group) {
 
 }  // namespace
 
-Worker::Worker(Env env, const process::ServerOptions& options, WorkerCidrs ranges,
+Worker::Worker(Env env, const process::ServerOptions& options, WorkerAddresses addresses,
                client::Client& client, client::Client* informer_client)
     : env_(env),
       options_(options),
-      ranges_(std::move(ranges)),
+      addresses_(std::move(addresses)),
       client_(client),
       informers_(component_env(env, "node-informers"),
                  informer_client != nullptr ? *informer_client : client),
@@ -172,7 +172,7 @@ Task<Result<void>> Worker::make(const membership::Identity& identity) {
       problems_.add({"cluster DNS is not running: " + open.error().message, kRestartAdvice});
     }
     SKIFF_CO_CHECK(co_await make_kubelet(identity));
-    if (kubelet_) collect_problems();
+    if (kubelet_) add_problem_sources();
   }
   // The rules of a component that an earlier run had enabled would become stale. A server without
   // pods may share its host with another node, so it leaves them alone.
@@ -186,7 +186,7 @@ Task<Result<void>> Worker::make(const membership::Identity& identity) {
   co_return Result<void>();
 }
 
-void Worker::collect_problems() {
+void Worker::add_problem_sources() {
   client::ListOptions readable;  // upstream's Node authorizer lets a node read only itself
   if (options_.kubelet_only()) readable.field_selector = "metadata.name=" + options_.node_name;
   problems_.expect_node(informers_.get(client::resources::kNodes, readable));
@@ -197,8 +197,8 @@ void Worker::collect_problems() {
     log::warn("agent", problem.what, {{"advice", problem.advice}});
     problems_.add(problem);
   }
-  // A rootless node has no cgroups at all, which `skiff up` says.
-  if (const sys::Finding cgroups = check_controllers();
+  // A rootless node has no cgroups at all, which `skiff up` reports.
+  if (const sys::Finding cgroups = check_cgroup_controllers();
       !cgroups.ok && sys::user_range().maps_all_uids) {
     log::warn("agent", cgroups.detail, {{"advice", cgroups.advice}});
     problems_.add({cgroups.detail, cgroups.advice});
@@ -217,11 +217,11 @@ void Worker::collect_problems() {
     return {"failed to write the rules for NetworkPolicies, so they may not be enforced",
             "remove the cause, which that node's log names; skiff retries"};
   });
-  problems_.reserve(ranges_.cluster);
-  problems_.reserve(ranges_.service);
+  problems_.report_overlap_with(addresses_.cluster);
+  problems_.report_overlap_with(addresses_.service);
   problems_.add_source([this] {
     if (!network_->ready() || !network_->failure().empty()) return NodeProblems::Problem();
-    return check_route_to_pods(network_->gateway(), ranges_.cluster);
+    return check_route_to_pods(network_->gateway(), addresses_.cluster);
   });
   problems_.add_source([this, retried] {
     return retried("failed to restore the pod network: ", network_->failure());
@@ -311,7 +311,7 @@ void Worker::create_kubelet() {
                                                 network, kubelet_options_);
 }
 
-Task<void> Worker::kill_pods() {
+Task<void> Worker::kill_pods_on_host_shutdown() {
   if (!kubelet_) co_return;
   auto check_shutdown = [] { return process::host_shutting_down(); };
   const bool down = co_await env_.blocking->run(std::move(check_shutdown));
@@ -446,7 +446,7 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   o.memory_dir = process::runtime_state_dir(options_.data_dir) + "/volumes";
   o.node_log_dir = "/var/log";
   o.deleted_volume_retention = options_.deleted_volume_age;
-  o.cluster_dns = options_.kubelet_only() ? ranges_.cluster_dns : options_.cluster_dns();
+  o.cluster_dns = options_.kubelet_only() ? addresses_.cluster_dns : options_.cluster_dns();
   o.policies = policies_.get();
   o.static_pods = options_.data_dir + "/static-pods";
   o.cluster_domain = options_.cluster_domain;
@@ -467,7 +467,7 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   o.client_identity = membership::tls_identity(identity.kubelet_client);
   std::error_code ec;
   std::filesystem::create_directories(o.root_dir, ec);
-  o.root_alias = kubelet_alias(o.root_dir, options_.data_dir == cli::default_data_dir());
+  o.root_alias = ensure_kubelet_alias(o.root_dir, options_.data_dir == cli::default_data_dir());
   SKIFF_CO_CHECK(configure(options_, o));
   o.reuse_last_image =
       options_.autonomous || !options_.agent || o.node_labels.contains(wellknown::kLocalCluster);

@@ -4,6 +4,7 @@
 #include "cri_network.hpp"
 #include "skiff/agent/check_firewall.hpp"
 #include "skiff/agent/worker.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/base/supervisor.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/client/typed_informer.hpp"
@@ -84,9 +85,12 @@ network::CniOptions cni_options_of(const process::ServerOptions& options,
 
 controllers::ComponentPods::Spec dns_pod() {
   controllers::ComponentPods::Spec spec{"skiff-dns", wellknown::dns_labels()};
-  for (const auto& [name, protocol] : {std::pair("dns", "UDP"), std::pair("dns-tcp", "TCP")}) {
-    spec.ports.push_back(
-        api::Value::object({{"name", name}, {"protocol", protocol}, {"containerPort", 53}}));
+  using api::corev1::Protocol;
+  for (const auto& [name, protocol] :
+       {std::pair("dns", Protocol::kUDP), std::pair("dns-tcp", Protocol::kTCP)}) {
+    api::Document<api::corev1::ContainerPort> port;
+    port.edit().set_name(name).set_protocol(protocol).set_container_port(53);
+    spec.ports.push_back(std::move(port).release());
   }
   return spec;
 }
@@ -124,8 +128,8 @@ void Worker::watch_server_addresses() {
   client::TypedInformer<Node>(informers_)
       .add_handler([this](const api::Ptr<Node>& before, const api::Ptr<Node>& now) {
         const network::AddressMap old =
-            network::aliases_of_server(*before, ranges_.server_addresses);
-        network::AddressMap current = network::aliases_of_server(*now, ranges_.server_addresses);
+            network::aliases_of_server(*before, addresses_.server_addresses);
+        network::AddressMap current = network::aliases_of_server(*now, addresses_.server_addresses);
         if (old == current) return;
         for (const auto& entry : old) server_aliases_.erase(entry.first);
         server_aliases_.merge(current);
@@ -139,7 +143,7 @@ void Worker::make_proxy() {
   proxy::Options o;
   o.userspace = uses_userspace_proxy();
   o.node_name = options_.node_name;
-  o.cluster_cidr = ranges_.cluster;
+  o.cluster_cidr = addresses_.cluster;
   o.health_address = options_.bind_address;
   o.health_port = proxy::kHealthPort;
   o.node_port_ranges = node_port_ranges_of(options_);
@@ -157,8 +161,8 @@ Result<void> Worker::make_dns() {
   if (o.addresses.empty()) return {};
   o.node_name = options_.node_name;
   o.domain = options_.cluster_domain;
-  o.cluster_cidr = ranges_.cluster;
-  o.service_cidr = ranges_.service;
+  o.cluster_cidr = addresses_.cluster;
+  o.service_cidr = addresses_.service;
   if (component_pods_ && nftables_) o.pod = &component_pods_->add(dns_pod());
   auto server = std::make_unique<dns::Server>(env, informers_, std::move(o));
   if (const Result<void> open = server->listen(); !open) {
@@ -183,9 +187,9 @@ Task<Result<void>> Worker::make_network() {
     co_return Result<void>();
   }
   network::Options o;
-  o.cluster_cidr = ranges_.cluster;
-  o.service_cidr = ranges_.service;
-  o.node_addresses = ranges_.node_addresses;
+  o.cluster_cidr = addresses_.cluster;
+  o.service_cidr = addresses_.service;
+  o.node_addresses = addresses_.node_addresses;
   o.nftables = nftables_;
   o.underlay = underlay_of(options_);
   network_ = std::make_unique<network::Network>(env_, std::move(o));
@@ -193,11 +197,11 @@ Task<Result<void>> Worker::make_network() {
   if (uses_cri()) cri_network_ = make_cri_network(env_, *runtime_, network_.get());
   network::RouteOptions route_options;
   route_options.node_name = options_.node_name;
-  route_options.cluster_cidr = ranges_.cluster;
+  route_options.cluster_cidr = addresses_.cluster;
   route_options.underlay = underlay_of(options_);
   route_options.external_ips = options_.pod_network_addresses == "external";
-  route_options.publish_other_addresses = ranges_.node_ip_detected;
-  route_options.server_addresses = ranges_.server_addresses;
+  route_options.publish_other_addresses = addresses_.node_ip_detected;
+  route_options.server_addresses = addresses_.server_addresses;
   routes_ = std::make_unique<network::RouteController>(env_, client_, informers_,
                                                        std::move(route_options));
   const Result<void> opened = co_await routes_->open();
@@ -205,7 +209,7 @@ Task<Result<void>> Worker::make_network() {
   network::PolicyOptions policy_options;
   policy_options.node_name = options_.node_name;
   policy_options.cluster_dns = addresses_in(options_.cluster_dns());
-  policy_options.cluster_cidr = ranges_.cluster;
+  policy_options.cluster_cidr = addresses_.cluster;
   policy_options.nftables = nftables_;
   if (!options_.disabled("network-policy")) {
     const Env env = component_env(env_, "network-policy");
@@ -214,7 +218,7 @@ Task<Result<void>> Worker::make_network() {
         std::make_unique<network::PolicyController>(env, informers_, std::move(policy_options));
   }
   const firewall::PodTraffic traffic{
-      ranges_.cluster, static_cast<std::uint16_t>(options_.agent ? 0 : options_.https_port)};
+      addresses_.cluster, static_cast<std::uint16_t>(options_.agent ? 0 : options_.https_port)};
   save_pod_traffic(options_.data_dir, traffic);
   firewall_ = std::make_unique<network::HostFirewall>(env_, client_, informers_, options_.node_name,
                                                       traffic, nftables_);
@@ -226,7 +230,7 @@ Task<Result<void>> Worker::make_network() {
 
 Task<void> Worker::make_extensible_network() {
   network::PluginOptions o;
-  o.cni = cni_options_of(options_, ranges_.cluster);
+  o.cni = cni_options_of(options_, addresses_.cluster);
   o.socket = plugin_socket_of(options_);
   o.node_name = options_.node_name;
   o.install_at_start =
@@ -247,7 +251,7 @@ Task<void> Worker::make_cni_network() {
     cri_network_ = make_cri_network(env_, *runtime_, nullptr);
     co_return;
   }
-  cni_ = std::make_unique<network::CniNetwork>(env_, cni_options_of(options_, ranges_.cluster));
+  cni_ = std::make_unique<network::CniNetwork>(env_, cni_options_of(options_, addresses_.cluster));
   Task<void> opening = cni_->open(sandbox_ids());
   co_await std::move(opening);
 }
@@ -266,12 +270,12 @@ std::set<std::string> Worker::sandbox_ids() const {
 
 Task<Result<void>> Worker::open_network(netlink::Ranges ranges) {
   const bool inside = std::ranges::all_of(
-      ranges.list, [this](const auto& range) { return ranges_.cluster.contains(range.address); });
-  if (!inside || ranges.list.size() != ranges_.cluster.list.size()) {
+      ranges.list, [this](const auto& range) { return addresses_.cluster.contains(range.address); });
+  if (!inside || ranges.list.size() != addresses_.cluster.list.size()) {
     log::warn("agent",
               "the node's pod CIDRs do not match --cluster-cidr; delete the Node and restart to "
               "allocate new ones",
-              {{"podCIDRs", ranges.to_string()}, {"clusterCIDR", ranges_.cluster.to_string()}});
+              {{"podCIDRs", ranges.to_string()}, {"clusterCIDR", addresses_.cluster.to_string()}});
   }
   SKIFF_CO_CHECK(co_await network_->start(std::move(ranges)));
   std::set<std::string> live = sandbox_ids();

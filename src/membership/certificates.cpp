@@ -53,7 +53,7 @@ Result<KeyPair> load_or_issue(const Env& env, const CertificateAuthority& ca,
 }
 
 // Each server has its own front proxy CA and publishes it at startup, so it can be replaced.
-Result<CertificateAuthority> load_front_proxy_ca(const Env& env, const std::string& directory) {
+Result<CertificateAuthority> load_or_create_front_proxy_ca(const Env& env, const std::string& directory) {
   const auto load = [&] {
     return CertificateAuthority::load_or_create(*env.clock, *env.random, directory,
                                                 "front-proxy-ca", "skiff-front-proxy-ca");
@@ -162,7 +162,7 @@ Result<Identity> load_or_create_identity(const Env& env, const process::ServerOp
                           client_leaf("kube-apiserver-kubelet-client", {}), issued));
   SKIFF_TRY(out.peer, load_or_issue(env, ca, directory, "peer",
                                     client_leaf(options.node_name, {"skiff:servers"}), issued));
-  SKIFF_TRY(const CertificateAuthority proxy_ca, load_front_proxy_ca(env, directory));
+  SKIFF_TRY(const CertificateAuthority proxy_ca, load_or_create_front_proxy_ca(env, directory));
   out.front_proxy_ca_pem = proxy_ca.certificate().to_pem();
   SKIFF_TRY(out.front_proxy, load_or_issue(env, proxy_ca, directory, "front-proxy-client",
                                            client_leaf("front-proxy-client", {}), issued));

@@ -9,9 +9,9 @@
 
 namespace skiff::membership {
 
-// The settings of an external etcd: reads the files they name. `cluster`: Identity::permanent_id,
-// or
-// "" where that is not known yet. Blocking. Fails with one line for the user.
+// The settings of an external etcd. Reads the files that the flags name. `cluster` is
+// Identity::permanent_id, or "" if that is not known yet. Blocking. Fails with one line for the
+// user.
 Result<etcd::EtcdOptions> etcd_options(const process::ServerOptions& options, std::string cluster);
 
 // The settings of the local database.

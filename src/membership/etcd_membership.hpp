@@ -34,7 +34,7 @@ class EtcdMembership final : public ClusterMembership {
   void start(TaskGroup& group, std::function<void()> removed) override;
   Task<void> leave_election() override;
 
-  // Fails with conflict if a live server has that name.
+  // Fails with already_exists if a live server has that name.
   Task<Result<void>> admit(ServerRecord record) override;
   Task<Result<void>> remove(std::string name) override;
   // Returns "quorum" and "servers" like RaftMembership::status(). Queries etcd. "absentServers"

@@ -58,7 +58,7 @@ bool is_derived(const api::Resource& resource, const api::Value& doc) {
 }
 
 // One line for each stored object that `target` could not serve as it is.
-Result<std::vector<std::string>> find_obstacles(const store::Store& store,
+Result<std::vector<std::string>> find_unsupported_objects(const store::Store& store,
                                                 const api::Emulation& target) {
   const api::UnsupportedFields unsupported(target);
   std::vector<std::string> out;
@@ -101,7 +101,7 @@ Result<void> check_move(const store::Store& store, Release from, const api::Emul
   }
   if (to > from) return {};
   SKIFF_CHECK(api::emulate({from}));  // the objects are read with the schema that wrote them
-  SKIFF_TRY(std::vector<std::string> obstacles, find_obstacles(store, target));
+  SKIFF_TRY(std::vector<std::string> obstacles, find_unsupported_objects(store, target));
   if (obstacles.empty()) return {};
   if (const std::size_t count = obstacles.size(); count > kMaxListedObjects) {
     obstacles.resize(kMaxListedObjects);

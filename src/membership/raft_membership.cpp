@@ -263,8 +263,8 @@ Result<std::unique_ptr<store::Log>> RaftMembership::make_log(raft::RaftOptions o
                                    : raft::Start::bootstrap;
   o.network = network_.get();
   o.entries = entries_.get();
-  if (options_.raft_election_interval > Duration::zero()) {
-    o.election_timeout = options_.raft_election_interval;
+  if (options_.raft_election_duration > Duration::zero()) {
+    o.election_timeout = options_.raft_election_duration;
     o.heartbeat = std::min(o.heartbeat, o.election_timeout / 3);
   }
 #if defined(__SANITIZE_THREAD__)
@@ -309,7 +309,7 @@ std::optional<raft::PeerStatus> RaftMembership::find(raft::Id id) const {
   return std::nullopt;
 }
 
-// The first server does not join, so it must write its own member record.
+// Updates this server's member record. The first server does not join, so it creates its own.
 Task<void> RaftMembership::register_member() {
   store::Store& store = registry_->store();
   const ServerRecord me{me_.name, std::to_string(me_.id), options_.own_url(),
@@ -357,7 +357,7 @@ Task<void> RaftMembership::watch_removal(std::function<void()> removed) {
 // A ready server at a member's address may belong to another cluster, after a reset or a restore.
 // A member that has not answered a new leader yet stays listed for a while, but is not added.
 std::vector<std::string> RaftMembership::members_in_contact(Duration leading_for) const {
-  const Duration limit = std::max(kMaxTimeWithoutContact, 2 * options_.raft_election_interval);
+  const Duration limit = std::max(kMaxTimeWithoutContact, 2 * options_.raft_election_duration);
   const std::vector<std::string> published = published_servers(*registry_);
   const AdvertisedUrls advertised(server_records(registry_->store()));
   std::vector<std::string> out;

@@ -75,7 +75,7 @@ class RaftMembership final : public ClusterMembership {
   std::string leader_address() const override;
   // Returns true once the entries written before the first call have been compacted locally.
   bool old_entries_compacted() override;
-  // Returns true if this server has joined and caught up at least once.
+  // False only while a server that has just joined has yet to apply its own membership.
   bool has_caught_up() const;
 
  private:

@@ -17,7 +17,7 @@ using asio::ip::tcp;
 
 constexpr std::string_view kUserPrefix = "system:node:";
 constexpr Duration kDirectConnectTimeout = 2s;    // until a node counts as unreachable
-constexpr Duration kIdleConnectionTimeout = 10s;  // for the node to open its next connection
+constexpr Duration kNextConnectionTimeout = 10s;  // for the node to open its next connection
 constexpr Duration kAcceptTimeout = 1min;         // for a caller of local_endpoint() to connect
 constexpr Duration kMinProbeInterval = 1s;
 constexpr Duration kMaxProbeInterval = 10s;
@@ -111,7 +111,7 @@ Task<void> TunnelServer::monitor(std::string name, std::shared_ptr<TunneledNode>
     const bool direct = co_await std::move(probe);
     const bool was_direct = std::exchange(tunneled->direct, direct);
     if (tunneled->idle_connections.empty()) {
-      if (env_.clock->now() >= tunneled->last_active + kIdleConnectionTimeout) break;
+      if (env_.clock->now() >= tunneled->last_active + kNextConnectionTimeout) break;
     } else if (direct && was_direct) {
       // The extra round has let requests that were already routed to the tunnel connect.
       log::info("membership", "a node is reached directly", {{"node", name}});
@@ -241,18 +241,18 @@ Task<void> TunnelServer::relay_stream(std::unique_ptr<Connection> connection) {
   const std::string node = connection->listener->node;
   if (!nodes_.contains(node)) co_return;
   const std::shared_ptr<TunneledNode> tunneled = nodes_[node];
-  auto has_idle = [](TunneledNode* s) -> Task<void> {
+  auto wait_for_idle = [](TunneledNode* s) -> Task<void> {
     while (s->idle_connections.empty()) co_await s->changed.wait();
   };
   const TimePoint start = env_.clock->now();
   while (tunneled->idle_connections.empty()) {
     // A burst of any size is served as long as the node keeps opening connections.
-    const TimePoint deadline = std::max(start, tunneled->last_active) + kIdleConnectionTimeout;
+    const TimePoint deadline = std::max(start, tunneled->last_active) + kNextConnectionTimeout;
     if (env_.clock->now() >= deadline) {
       log::warn("membership", "no tunnel connection is available for the node", {{"node", node}});
       co_return;
     }
-    auto available = has_idle(tunneled.get());
+    auto available = wait_for_idle(tunneled.get());
     auto timeout = env_.clock->sleep_until(deadline);
     co_await race(std::move(available), std::move(timeout));
   }

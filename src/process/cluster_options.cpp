@@ -21,13 +21,13 @@ Result<void> parse_election_timeout(ServerOptions& o) {
     return bad_request("--raft-election-timeout " + o.raft_election_timeout +
                        ": expected a duration from 100ms to 60s, such as 1500ms or 5s");
   }
-  o.raft_election_interval = *timeout;
+  o.raft_election_duration = *timeout;
   return {};
 }
 
 }  // namespace
 
-Result<void> check_cluster(ServerOptions& o) {
+Result<void> complete_cluster_options(ServerOptions& o) {
   if (o.cluster_init && !o.server.empty()) {
     return bad_request("--cluster-init and --server are mutually exclusive");
   }

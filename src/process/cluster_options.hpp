@@ -5,7 +5,7 @@
 
 namespace skiff::process {
 
-// Also sets `options.raft_election_interval`. Fails with one line for the user.
-Result<void> check_cluster(ServerOptions& options);
+// Validates the flags and sets `options.raft_election_duration`. Fails with one line for the user.
+Result<void> complete_cluster_options(ServerOptions& options);
 
 }  // namespace skiff::process

@@ -8,8 +8,8 @@
 namespace skiff::process {
 namespace {
 
-// Validates each address and CIDR flag individually.
-Result<void> check_addresses(ServerOptions& o) {
+// Splits --node-ip, selects the IPv6 CIDRs for an IPv6 node, and validates the CIDRs.
+Result<void> parse_address_flags(ServerOptions& o) {
   const std::string given = o.node_ip;
   if (const std::size_t comma = given.find(','); comma != std::string::npos) {
     o.second_node_ip = given.substr(comma + 1);
@@ -69,7 +69,7 @@ Result<netlink::IpAddress> parse_public_address(const std::string& flag, std::st
   return address;
 }
 
-Result<void> check_public_addresses(ServerOptions& o) {
+Result<void> normalize_public_addresses(ServerOptions& o) {
   std::set<bool> families;
   for (std::string& text : o.node_external_ips) {
     SKIFF_TRY(const netlink::IpAddress address, parse_public_address("--node-external-ip", text));
@@ -167,9 +167,9 @@ void add_node_network_flags(cli::Flags& f, ServerOptions& o) {
         "CNI plugin directories (default /opt/cni/bin,/usr/lib/cni)");
 }
 
-Result<void> check_network_options(ServerOptions& o) {
-  SKIFF_CHECK(check_addresses(o));
-  SKIFF_CHECK(check_public_addresses(o));
+Result<void> complete_network_options(ServerOptions& o) {
+  SKIFF_CHECK(parse_address_flags(o));
+  SKIFF_CHECK(normalize_public_addresses(o));
   SKIFF_CHECK(check_pod_network(o));
   return check_service_proxy(o);
 }

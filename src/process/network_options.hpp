@@ -9,7 +9,7 @@ namespace skiff::process {
 void add_cluster_network_flags(cli::Flags& flags, ServerOptions& options);  // of servers
 void add_node_network_flags(cli::Flags& flags, ServerOptions& options);     // of agents too
 
-// Validates them and the node's addresses, and fills in the defaults that depend on these.
-Result<void> check_network_options(ServerOptions& options);
+// Validates those flags and the node's addresses, and fills in the defaults that depend on these.
+Result<void> complete_network_options(ServerOptions& options);
 
 }  // namespace skiff::process

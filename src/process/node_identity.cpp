@@ -6,6 +6,7 @@
 #include <cctype>
 
 #include "skiff/api/codec.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::process {
@@ -27,13 +28,13 @@ std::string default_node_name() {
 
 Result<void> check_node_metadata(const ServerOptions& options) {
   if (options.disabled("kubelet")) return {};
-  api::Value node;
-  api::Value& metadata = node.member("metadata");
-  metadata.set("name", options.node_name);
-  metadata.member("labels").set("kubernetes.io/hostname", options.node_name);
+  api::Value node = api::Value::object();
+  const auto metadata = api::edit<api::metav1::PartialObjectMetadata>(node).metadata();
+  metadata.set_name(options.node_name);
+  metadata.labels().set("kubernetes.io/hostname", options.node_name);
   for (std::string_view label : options.node_labels) {
     const std::string key(next_token(label, '='));
-    metadata.member("labels").set(key, std::string(label));
+    metadata.labels().set(key, std::string(label));
   }
   api::FieldErrors errors;
   api::validate_metadata(*api::find_kind("", "v1", "Node"), node, nullptr, errors);

@@ -73,7 +73,7 @@ void add_storage_flags(cli::Flags& f, ServerOptions& o) {
   f.add("datastore-certfile", &o.datastore_cert, "FILE", "etcd client certificate file");
   f.add("datastore-keyfile", &o.datastore_key, "FILE", "etcd client private key file");
   f.add("datastore-user", &o.datastore_user, "NAME", "user name for etcd authentication");
-  f.add("datastore-password-file", &o.datastore_password, "FILE",
+  f.add("datastore-password-file", &o.datastore_password_file, "FILE",
         "file with the password for etcd authentication");
   f.add("durability", &o.durability, "MODE",
         "write durability: full (default) survives power loss; relaxed survives a crash of skiff, "
@@ -93,7 +93,7 @@ void add_storage_flags(cli::Flags& f, ServerOptions& o) {
         "shell command that prints the encryption keys, so that they are not stored on disk");
 }
 
-void add_flags(cli::Flags& f, ServerOptions& o) {
+void add_server_flags(cli::Flags& f, ServerOptions& o) {
   f.group("General");
   f.add("data-dir", &o.data_dir, "DIR", "data directory (default " + cli::default_data_dir() + ")",
         'd');
@@ -232,7 +232,7 @@ void add_node_flags(cli::Flags& f, ServerOptions& o) {
   add_node_network_flags(f, o);
 }
 
-Result<void> check_store(ServerOptions& o) {
+Result<void> complete_store_options(ServerOptions& o) {
   // Later errors quote the value, and the SQL connection strings of k3s contain passwords.
   if (o.datastore.find_first_of("@?=") != std::string::npos) {
     return bad_request(
@@ -247,12 +247,12 @@ Result<void> check_store(ServerOptions& o) {
     return bad_request("unknown --durability \"" + o.durability + "\": use full or relaxed");
   }
   const std::string* needs_etcd[] = {&o.datastore_ca, &o.datastore_cert, &o.datastore_key,
-                                     &o.datastore_user, &o.datastore_password};
+                                     &o.datastore_user, &o.datastore_password_file};
   for (const std::string* value : needs_etcd) {
     if (o.external_datastore() || value->empty()) continue;
     return bad_request("--datastore-... flags require etcd; set --datastore to an etcd endpoint");
   }
-  if (o.datastore_user.empty() != o.datastore_password.empty()) {
+  if (o.datastore_user.empty() != o.datastore_password_file.empty()) {
     return bad_request("--datastore-user and --datastore-password-file must be set together");
   }
   if (o.datastore_cert.empty() != o.datastore_key.empty()) {
@@ -287,7 +287,7 @@ std::string tenth_addresses(const std::string& service_cidr) {
 }
 
 // Validates --cluster-dns and translates k3s' component names.
-Result<void> check_builtins(ServerOptions& o) {
+Result<void> apply_builtin_flags(ServerOptions& o) {
   for (const std::string_view address : split_nonempty(o.nameservers, ",")) {
     const auto parsed = netlink::IpAddress::parse(address);
     if (!parsed) return annotate(parsed.error(), "--cluster-dns");
@@ -301,7 +301,7 @@ Result<void> check_builtins(ServerOptions& o) {
   return {};
 }
 
-Result<void> check_runtime_endpoint(ServerOptions& o) {
+Result<void> normalize_runtime_endpoint(ServerOptions& o) {
   constexpr std::string_view kScheme = "unix://";
   std::string& socket = o.container_runtime_socket;
   if (socket.empty()) return {};
@@ -323,7 +323,7 @@ Result<api::pod_security::Level> parse_security_level(const std::string& name) {
                      "\": use privileged, baseline or restricted");
 }
 
-Result<void> check_node(ServerOptions& o, std::span<const std::string_view> components) {
+Result<void> complete_node_options(ServerOptions& o, std::span<const std::string_view> components) {
   o.deleted_volume_age = o.history_age > Duration::zero() ? o.history_age : 24h;
   if (!o.deleted_volume_retention.empty()) {
     const auto age = parse_duration_flag(o.deleted_volume_retention);
@@ -335,7 +335,7 @@ Result<void> check_node(ServerOptions& o, std::span<const std::string_view> comp
       return bad_request("--node-label " + label + ": expected KEY=VALUE");
   }
   SKIFF_CHECK(check_node_metadata(o));
-  SKIFF_CHECK(check_runtime_endpoint(o));
+  SKIFF_CHECK(normalize_runtime_endpoint(o));
   SKIFF_TRY(o.node_pod_security_level, parse_security_level(o.node_pod_security));
   for (const std::string& taint : o.node_taints) {
     const bool effect = taint.ends_with(":NoSchedule") || taint.ends_with(":PreferNoSchedule") ||
@@ -374,25 +374,25 @@ Result<void> check_emulation(const ServerOptions& o) {
   return {};
 }
 
-Result<void> check(ServerOptions& o) {
-  SKIFF_CHECK(check_store(o));
-  SKIFF_CHECK(check_cluster(o));
+Result<void> complete_server_options(ServerOptions& o) {
+  SKIFF_CHECK(complete_store_options(o));
+  SKIFF_CHECK(complete_cluster_options(o));
   SKIFF_CHECK(check_emulation(o));
-  SKIFF_CHECK(check_network_options(o));
+  SKIFF_CHECK(complete_network_options(o));
   const auto period = parse_duration_flag(o.autoscaler_period);
   if (!period || *period < 1s) {
     return bad_request("--horizontal-pod-autoscaler-sync-period " + o.autoscaler_period +
                        ": expected a duration such as 15s");
   }
   o.autoscaler_interval = *period;
-  SKIFF_CHECK(check_builtins(o));
+  SKIFF_CHECK(apply_builtin_flags(o));
   std::vector<std::string_view> components(kComponents.begin(), kComponents.end());
   const std::vector<std::string> of_features = feature_components(o);
   components.insert(components.end(), of_features.begin(), of_features.end());
-  return check_node(o, components);
+  return complete_node_options(o, components);
 }
 
-Result<void> check_agent(ServerOptions& o) {
+Result<void> complete_agent_options(ServerOptions& o) {
   const std::string missing_server = "skiff agent requires --server https://HOST:6443";
   if (o.servers.empty() && !o.kubelet_only())
     return bad_request(missing_server + " or --kubeconfig");
@@ -402,9 +402,9 @@ Result<void> check_agent(ServerOptions& o) {
   }
   if (!o.servers.empty()) o.server = o.servers.front();
   o.agent = true;
-  SKIFF_CHECK(check_network_options(o));
-  SKIFF_CHECK(check_builtins(o));
-  return check_node(o, kAgentComponents);
+  SKIFF_CHECK(complete_network_options(o));
+  SKIFF_CHECK(apply_builtin_flags(o));
+  return complete_node_options(o, kAgentComponents);
 }
 
 Result<ServerOptions> parse(std::span<const std::string> args,
@@ -502,14 +502,14 @@ Result<ServerOptions> parse_server_options(std::span<const std::string> args,
                                            std::span<const std::string> environment) {
   SKIFF_TRY(ServerOptions options, parse(args, environment, false));
   if (options.help) return options;
-  SKIFF_CHECK(check(options));
+  SKIFF_CHECK(complete_server_options(options));
   if (options.encrypt.empty()) options.encrypt = {"secrets"};
   if (options.pod_network.empty()) options.pod_network = "plain";
   return options;
 }
 
 void add_role_flags(cli::Flags& flags, ServerOptions& options, bool agent) {
-  (agent ? add_agent_flags : add_flags)(flags, options);
+  (agent ? add_agent_flags : add_server_flags)(flags, options);
   add_node_flags(flags, options);
   for (const auto& feature : options.features) {
     feature->add_flags(flags, agent ? Feature::Role::agent : Feature::Role::server);
@@ -529,7 +529,7 @@ Result<ServerOptions> parse_agent_options(std::span<const std::string> args,
   SKIFF_TRY(ServerOptions options, parse(args, environment, true));
   options.agent = true;
   if (options.help) return options;
-  SKIFF_CHECK(check_agent(options));
+  SKIFF_CHECK(complete_agent_options(options));
   return options;
 }
 

@@ -63,7 +63,7 @@ Result<void> make_data_dir(const std::string& path) {
   return created ? files::sync_parent_directory(path) : Result<void>();
 }
 
-Task<bool> wait_for_predecessor(Clock* clock, std::string data_dir) {
+Task<bool> lock_data_dir(Clock* clock, std::string data_dir) {
   // This kind of lock is inherited just as the sockets are. It is held until the process ends.
   const int fd = ::open(data_dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (fd < 0) co_return true;

@@ -13,7 +13,7 @@
 namespace skiff::process {
 namespace {
 
-// The fields of /proc/self/stat after the command name, starting with the third (proc(5)).
+// Values from /proc/self/stat (proc(5)).
 struct Stat {
   double cpu_seconds = 0;
   double start_seconds_after_boot = 0;
@@ -65,7 +65,7 @@ WallTime process_start_time() {
   return WallTime(std::chrono::seconds(static_cast<std::int64_t>(start_seconds())));
 }
 
-void publish_process(metrics::Registry& registry) {
+void publish_process_metrics(metrics::Registry& registry) {
   const std::string version = kubernetes_version();
   registry
       .gauge("kubernetes_build_info", "Constant 1, labeled with the Kubernetes version.",

@@ -2,6 +2,8 @@
 
 #include "fault_injection.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/helpers/merge_patch.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::process {
@@ -97,10 +99,10 @@ Task<void> Supervision::record_incidents() {
     if (!incident.subject.name.empty()) {
       incident.message += " (" + describe_subject(incident.subject) + ")";
     }
-    api::Value node = api::Value::object({{"apiVersion", "v1"}, {"kind", "Node"}});
+    api::Document<api::corev1::Node> node;
     // kubectl describe looks for a node's Events under its name as UID, as kubelets write them.
-    node.set("metadata", api::Value::object({{"name", node_name_}, {"uid", node_name_}}));
-    events_->event(node, "Warning", incident.reason, std::move(incident.message));
+    node.edit().metadata().set_name(node_name_).set_uid(node_name_);
+    events_->event(node.json(), "Warning", incident.reason, std::move(incident.message));
   }
 }
 
@@ -149,11 +151,10 @@ Task<bool> Supervision::publish_quarantine() {
   if (!node) co_return warnings.empty() && node.error().code == Code::not_found;
   if (warnings.size() > kMaxPublishedWarnings)
     warnings.mutable_items().resize(kMaxPublishedWarnings);
-  api::Value text;
-  if (!warnings.empty()) text = api::to_json(warnings);
-  if ((*node)->annotations()[kQuarantineAnnotation] == text) co_return true;
-  api::Value patch;
-  patch.member("metadata").member("annotations").set(kQuarantineAnnotation, std::move(text));
+  const std::string text = warnings.empty() ? "" : api::to_json(warnings);
+  if ((*node)->annotations()[kQuarantineAnnotation].as_string() == text) co_return true;
+  api::Value patch = api::Value::object();
+  api::patch_annotation(api::edit<api::corev1::Node>(patch).metadata(), kQuarantineAnnotation, text);
   const auto patched = co_await client_->patch(ref, api::PatchType::merge, std::move(patch));
   co_return patched.has_value();
 }

@@ -236,9 +236,9 @@ Task<ClusterApi::Response> ClusterApi::servers(bool local) {
   request.timeout = 2s;
   const auto response = co_await client.request(std::move(request));
   if (!response || response->status != 200) co_return out;
-  auto theirs = api::parse_json(response->body);
-  if (!theirs) co_return out;
-  co_return std::move(*theirs);
+  auto leader_report = api::parse_json(response->body);
+  if (!leader_report) co_return out;
+  co_return std::move(*leader_report);
 }
 
 // Being in contact with the leader or with etcd does not mean that a server can serve. Sets "ready"

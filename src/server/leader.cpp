@@ -124,7 +124,7 @@ Names apiserver_controllers() {
 Names skiff_only_controllers() {
   Names out = apiserver_controllers();
   out.insert({"cluster-dns", "local-path", "runtimeclass", "service-ip-address", "service-lb"});
-  // It runs its equivalents only if it is given the cluster's keys, or further flags. Nor does it
+  // kube-controller-manager runs these only with the cluster's keys, or further flags. Nor does it
   // approve the certificates of kubelets by skiff's rules. Nodes could not join without these.
   out.insert({"bootstrapsigner", "csrapproving", "csrsigning", "nodeipam", "serviceaccount-token",
               "tokencleaner"});

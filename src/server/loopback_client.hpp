@@ -18,7 +18,7 @@ class LoopbackClient {
   // GETs an unescaped path and parses the response. A non-2xx response becomes an Error.
   Task<Result<api::Value>> get(std::string path,
                                std::vector<std::pair<std::string, std::string>> query) const;
-  // POSTs a document, PUTs and DELETEs one, in the same way.
+  // The same for POST, PUT and DELETE.
   Task<Result<api::Value>> create(std::string path, api::Value document) const;
   Task<Result<api::Value>> update(std::string path, api::Value document) const;
   Task<Result<api::Value>> remove(std::string path, api::Value options) const;

@@ -61,7 +61,7 @@ class Server {
         component_tasks_(env_.executor),
         stop_signal_(env_.executor),
         shutdown_timer_(env_.executor) {
-    process::publish_process(metrics_);
+    process::publish_process_metrics(metrics_);
   }
 
   Task<void> run(int* exit_code) {
@@ -85,7 +85,7 @@ class Server {
     }
     shutdown_timer_.cancel();  // pods have their own grace periods
     supervision_.stop_restarting();
-    if (worker_) co_await worker_->kill_pods();
+    if (worker_) co_await worker_->kill_pods_on_host_shutdown();
     start_shutdown_timer();
     co_await stop();
     shutdown_timer_.cancel();
@@ -102,8 +102,8 @@ class Server {
     SKIFF_CO_CHECK(membership::assume_release(options_));
     const bool ipv6_only = agent::choose_ip_family(options_);
     SKIFF_CO_CHECK(agent::check_advertise_address(options_));
-    SKIFF_CO_TRY(ranges_.cluster, Ranges::parse(options_.cluster_cidr));
-    SKIFF_CO_TRY(ranges_.service, Ranges::parse(options_.service_cidr));
+    SKIFF_CO_TRY(addresses_.cluster, Ranges::parse(options_.cluster_cidr));
+    SKIFF_CO_TRY(addresses_.service, Ranges::parse(options_.service_cidr));
     if (agent::uses_ipv6(options_) && options_.bind_address == "0.0.0.0")
       options_.bind_address = "::";
     SKIFF_CO_CHECK(check_cluster_range());
@@ -122,12 +122,12 @@ class Server {
     SKIFF_CO_CHECK(process::claim_data_dir(options_.data_dir));
     if (ipv6_only) SKIFF_CO_CHECK(agent::record_ipv6_only(options_.data_dir));
     // If the previous process keeps running, a later step fails with a specific error.
-    co_await process::wait_for_predecessor(env_.clock, options_.data_dir);
+    co_await process::lock_data_dir(env_.clock, options_.data_dir);
     process::free_space_if_full(options_.data_dir);
     if (has_database()) SKIFF_CO_CHECK(process::check_state_is_present(options_));
     membership_ = membership::make_membership(critical_component_env(env_, "store"), options_);
     SKIFF_CO_CHECK(co_await membership_->prepare());
-    service_ip_ = netlink::nth_address(ranges_.service.list.front(), 1).to_string();
+    service_ip_ = netlink::nth_address(addresses_.service.list.front(), 1).to_string();
     SKIFF_CO_TRY(identity_,
                  with_advice(membership::load_or_create_identity(env_, options_, service_ip_)));
     SKIFF_CO_TRY(encryption_, membership::Encryption::open(env_, options_));
@@ -168,17 +168,17 @@ class Server {
 
   void choose_node_ip() {
     node_ip_detected_ = options_.node_ip.empty() && runs_network();
-    ranges_.node_ip_detected = node_ip_detected_;
-    agent::find_node_addresses(options_, ranges_.cluster, "skiff0");
+    addresses_.node_ip_detected = node_ip_detected_;
+    agent::find_node_addresses(options_, addresses_.cluster, "skiff0");
     if (!options_.node_ip.empty()) return;
     if (!runs_network() || options_.pod_network == "cni") {
       options_.node_ip = "127.0.0.1";
       return;
     }
-    // A machine with no link at all: the pods' bridge is reachable from here and from every pod.
-    for (const Prefix& range : ranges_.cluster.list) {
+    // A machine without a link uses the pod bridge's address, which it and its pods can reach.
+    for (const Prefix& range : addresses_.cluster.list) {
       const IpAddress first = netlink::nth_address(range, 1);
-      ranges_.node_addresses.push_back(first);
+      addresses_.node_addresses.push_back(first);
       (options_.node_ip.empty() ? options_.node_ip : options_.second_node_ip) = first.to_string();
     }
   }
@@ -188,7 +188,7 @@ class Server {
   }
 
   Result<void> check_cluster_range() const {
-    for (const Prefix& range : ranges_.cluster.list) {
+    for (const Prefix& range : addresses_.cluster.list) {
       const bool v6 = range.address.v6;
       const bool valid = range.length >= 8 && range.length <= (v6 ? 126 : 30);
       if (valid || !runs_network()) continue;
@@ -373,7 +373,7 @@ class Server {
     const registry::DirectClient::Options own_node{.lists_without_quorum = true};
     node_client_ = std::make_unique<AggregatedClient>(
         *registry_, *api_, registry::node_user(options_.node_name), own_node);
-    worker_ = std::make_unique<agent::Worker>(env_, options_, ranges_, start_failover());
+    worker_ = std::make_unique<agent::Worker>(env_, options_, addresses_, start_failover());
     SKIFF_CO_CHECK(co_await worker_->make(identity_));
     SKIFF_CO_CHECK(co_await worker_->start(component_tasks_));
     start_maintenance();
@@ -433,17 +433,17 @@ class Server {
   // Only new connections use the new certificates.
   void apply_identity(const membership::Identity& fresh) {
     identity_ = fresh;
-    const auto warn_on_failure = [](const char* component, const Result<void>& ok) {
+    const auto log_failure = [](const char* component, const Result<void>& ok) {
       if (!ok)
         log::error("server", "failed to load the renewed certificate",
                    {{"component", component}, {"error", ok.error()}});
     };
-    warn_on_failure("API server", https_->set_tls(api_tls(fresh)));
+    log_failure("API server", https_->set_tls(api_tls(fresh)));
     api_->set_kubelet_tls(node_client_tls(fresh));
-    warn_on_failure("the kubeconfig", write_kubeconfigs());
+    log_failure("the kubeconfig", write_kubeconfigs());
     api_->set_front_proxy(membership::tls_identity(fresh.front_proxy));
-    warn_on_failure("connections to other servers", membership_->set_identity(fresh));
-    if (failover_) warn_on_failure("the node's failover", failover_->set_identity(fresh));
+    log_failure("connections to other servers", membership_->set_identity(fresh));
+    if (failover_) log_failure("the node's failover", failover_->set_identity(fresh));
     worker_->set_identity(fresh);
   }
 
@@ -457,7 +457,7 @@ class Server {
   Task<void> watch_address() {
     // A single server falls back to the bridge's address, unless it has that already: the bridge
     // may take long to appear. A server with peers keeps its address while it has no other.
-    const bool falls_back = !membership_->shared() && ranges_.node_addresses.empty();
+    const bool falls_back = !membership_->shared() && addresses_.node_addresses.empty();
     co_await agent::wait_for_address_loss(&clock_, options_.node_ip, "skiff0", falls_back);
     log::info("server", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
     address_lost_ = true;
@@ -564,7 +564,7 @@ class Server {
   bool address_lost_ = false;
   bool version_unsupported_ = false;
   const char* stopping_ = "the startup";  // the part that stop() waits for
-  agent::WorkerCidrs ranges_;
+  agent::WorkerAddresses addresses_;
   std::string service_ip_;
   membership::Identity identity_;
   std::unique_ptr<membership::Encryption> encryption_;

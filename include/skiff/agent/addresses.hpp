@@ -1,4 +1,4 @@
-// Determines a server's own and advertised addresses.
+// Determines a node's own and advertised addresses.
 #pragma once
 
 #include <string>

@@ -17,7 +17,7 @@ namespace skiff::agent {
 struct NodeIdentity {
   std::string ca_pem;    // the signing CA first, then the other trusted ones
   pki::KeyPair client;   // system:node:NAME, to the API server
-  pki::KeyPair serving;  // the node API's
+  pki::KeyPair serving;  // for the kubelet API
   api::Value settings;   // the cluster's ranges and domain, as cluster_settings() has them
   bool saved = true;     // false: the files may hold older certificates, or mismatched keys
 
@@ -27,7 +27,7 @@ struct NodeIdentity {
   bool valid_at(WallTime when) const;
   // Returns true if the serving certificate has the node's current addresses.
   bool has_addresses(const process::ServerOptions& options) const;
-  // The API at `server`, as this node.
+  // The settings with which this node connects to `server`.
   client::ClusterAccess access(const std::string& server) const;
 };
 

@@ -16,19 +16,19 @@ class PodCidr {
   // Sets up the pod network with one CIDR per family. Called again if the CIDRs change.
   using Open = std::function<Task<Result<void>>(netlink::Ranges)>;
 
-  // Takes the nodes informer from the factory: before the factory's start(). All references outlive
+  // Gets the Node informer, so construct before the factory's start(). All references outlive
   // this.
   PodCidr(Env env, client::Client& client, client::InformerFactory& informers,
           std::string node_name, std::string file, Open open);
 
-  // Calls `open` with the cached CIDRs, if any, so that pods need not wait after a restart. Returns
-  // its error.
+  // Calls `open` with the cached CIDRs, or else the Node's, if any, so that pods need not wait
+  // after a restart. Returns its error.
   Task<Result<void>> begin();
   // Follows the Node in `group`, which *this outlives.
   void start(TaskGroup& group);
 
  private:
-  netlink::Ranges load_saved() const;  // empty: nothing
+  netlink::Ranges load_saved() const;  // empty if none are saved
   Task<void> save(netlink::Ranges ranges);
   void on_node_changed(const api::Object& node);
   Task<void> follow();

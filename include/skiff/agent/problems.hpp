@@ -27,10 +27,10 @@ class NodeProblems {
 
   // A problem that lasts until skiff restarts.
   void add(Problem problem);
-  // `source` is asked every few seconds, so it must be cheap.
+  // `source` is called every few seconds, so it must be cheap.
   void add_source(std::function<Problem()> source) { sources_.push_back(std::move(source)); }
   // Also reports addresses of the host in these ranges.
-  void reserve(const netlink::Ranges& ranges) { reserved_.push_back(ranges); }
+  void report_overlap_with(const netlink::Ranges& ranges) { reserved_.push_back(ranges); }
   // Call if this node has a kubelet, before the informers start.
   void expect_node(client::Informer& nodes) { nodes_ = &nodes; }
 
@@ -53,7 +53,7 @@ class NodeProblems {
 };
 
 // Whether the cgroup controllers that enforce resource limits exist. Blocks briefly.
-sys::Finding check_controllers();
+sys::Finding check_cgroup_controllers();
 
 // Reports a routing rule, such as a VPN's, that diverts traffic for the pods behind `gateway`.
 NodeProblems::Problem check_route_to_pods(const netlink::IpAddress& gateway,

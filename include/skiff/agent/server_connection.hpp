@@ -31,7 +31,7 @@ class ServerConnection {
   client::HttpClient& client() noexcept { return *client_; }
 
  private:
-  Task<Result<NodeIdentity>> find_identity();
+  Task<Result<NodeIdentity>> obtain_identity();
   void open_tunnels();
   void switch_server();
   void set_trusted_ca(const std::string& ca_pem);
@@ -43,7 +43,7 @@ class ServerConnection {
   OffsetClock& clock_;
   process::ServerOptions& options_;
   ServerList servers_;
-  Signal changed_;  // calendar time or the CA changed
+  Signal changed_;  // the wall clock or the CA changed
   NodeIdentity identity_;
   std::unique_ptr<client::HttpClient> client_;
   std::map<std::string, std::unique_ptr<membership::TunnelClient>> tunnels_;  // by server

@@ -46,7 +46,7 @@ class ServerList {
   struct Callbacks {
     std::function<void()> server_changed;  // current() changed
     std::function<void()> list_changed;    // all() changed
-    std::function<void()> clock_stepped;   // calendar time jumped
+    std::function<void()> clock_stepped;   // the wall clock jumped
     // The current server, verified with the previous CAs, trusts other ones now (CA rotation).
     std::function<void(const std::string& ca_pem)> ca_changed;
   };
@@ -55,7 +55,7 @@ class ServerList {
 
  private:
   Task<Result<void>> check(http::Client* http, std::string url, std::string cluster_id);
-  Task<Result<void>> fetch_time(http::Client* http, std::string url);
+  Task<Result<void>> refresh_time_and_ca(http::Client* http, std::string url);
   Task<bool> fail_over(http::Client* http, std::string cluster_id);
   Task<void> monitor(std::string ca_pem);
   Task<bool> choose_ready(http::Client* http);

@@ -24,10 +24,10 @@
 
 namespace skiff::agent {
 
-struct WorkerCidrs {
+struct WorkerAddresses {
   netlink::Ranges cluster;
   netlink::Ranges service;
-  // Held by the pods' bridge: the node's addresses where it has no other link.
+  // The node's addresses if it has no other link. They are assigned to the pod bridge.
   std::vector<netlink::IpAddress> node_addresses;
   bool node_ip_detected = false;  // of a server, which then publishes its other addresses
   std::vector<netlink::IpAddress> server_addresses;  // of an agent: those in --server
@@ -38,7 +38,7 @@ class Worker {
  public:
   // `client` writes as this node. `informer_client`, if given, replaces it for the informers that
   // the components share: Services, EndpointSlices, Nodes and NetworkPolicies. All outlive this.
-  Worker(Env env, const process::ServerOptions& options, WorkerCidrs ranges, client::Client& client,
+  Worker(Env env, const process::ServerOptions& options, WorkerAddresses addresses, client::Client& client,
          client::Client* informer_client = nullptr);
   ~Worker();
 
@@ -46,10 +46,10 @@ class Worker {
   Task<Result<void>> make(const membership::Identity& identity);
   Task<Result<void>> start(TaskGroup& group);
   // Gracefully terminates pods if the host is shutting down. Call before stop_kubelet().
-  Task<void> kill_pods();
+  Task<void> kill_pods_on_host_shutdown();
   // Stops managing pods, which keep running. Call before the group is cancelled.
   Task<void> stop_kubelet();
-  // After the group was joined.
+  // Destroys the components and closes the runtime. Call after the group was joined.
   Task<void> stop();
   void set_identity(const membership::Identity& identity);
   NodeProblems& problems() noexcept { return problems_; }
@@ -66,7 +66,7 @@ class Worker {
       "run skiff check on that node, remove the cause and restart skiff";
 
   Result<void> detect_nftables();
-  bool uses_userspace_proxy() const;  // whether the userspace proxy is used
+  bool uses_userspace_proxy() const;
   void watch_server_addresses();
   void make_proxy();
   Result<void> make_dns();
@@ -84,13 +84,13 @@ class Worker {
   bool uses_cri() const { return !options_.container_runtime_socket.empty(); }
   runtime::ImageService& node_images() { return cri_images_ ? *cri_images_ : *images_; }
   void create_kubelet();
-  void collect_problems();
+  void add_problem_sources();
   void make_test_pods(std::string image);
   Task<Result<void>> start_kubelet(TaskGroup* parent);
 
   Env env_;
   const process::ServerOptions& options_;
-  WorkerCidrs ranges_;
+  WorkerAddresses addresses_;
   client::Client& client_;
   client::InformerFactory informers_;
   NodeProblems problems_;

@@ -18,7 +18,7 @@ struct Identity {
   std::string client_ca_pem;     // CAs trusted for client authentication
   pki::KeyPair server;           // the API server's
   pki::KeyPair admin;            // O=system:masters: the kubeconfig's user
-  pki::KeyPair kubelet;          // the node API's serving certificate
+  pki::KeyPair kubelet;          // the kubelet's serving certificate
   pki::KeyPair kubelet_client;   // the API server, as the kubelet's client
   pki::KeyPair peer;             // this server, to the other servers: O=skiff:servers
   // The front proxy client certificate for API aggregation. Aggregated API servers trust its holder

@@ -35,8 +35,8 @@ struct MemberVersion {
   api::Value to_value() const;
 };
 
-// Asks each server, because it may have been rolled back since it last wrote anything. Agents count
-// with what their Nodes say. `peers` has a server's credentials. Fails without a quorum.
+// Asks each server, because it may have been rolled back since it last wrote anything. The versions
+// of agents come from their Nodes. `peers` has a server's credentials. Fails without a quorum.
 Task<Result<std::vector<MemberVersion>>> list_member_versions(http::Client* peers,
                                                               registry::Registry* registry,
                                                               ClusterMembership* membership);

@@ -21,7 +21,7 @@
 
 namespace skiff::membership {
 
-// The store's view of the keys. Thread-safe; the keys can be exchanged while it is used.
+// The store's view of the keys. Thread-safe; the keys can be replaced while it is used.
 class KeyEncryptor final : public store::Encryptor {
  public:
   // `prefixes` selects the store keys to encrypt. `random` must be thread-safe and outlive this

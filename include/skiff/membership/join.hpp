@@ -46,7 +46,7 @@ Result<void> check_clocks(WallTime mine, WallTime theirs);
 
 // The settings that all servers of a cluster must share.
 api::Value cluster_settings(const process::ServerOptions& options);
-// conflict, naming the flag: `mine` differs from `cluster`.
+// Fails with conflict, naming the flag, if `mine` differs in one of the settings of `cluster`.
 Result<void> check_settings(const api::Value& mine, const api::Value& cluster);
 
 // Gets a JSON document from `path` without verifying the server. Anyone on the network may have
@@ -63,7 +63,7 @@ Task<Result<api::Value>> request_ca(Env env, std::string server, std::string clu
 inline constexpr const char* kMembershipChangeInProgress = "MembershipChangeInProgress";
 
 // Joins through options.server and writes the received keys to DATA_DIR/pki. `id` is this server's
-// Raft ID. On failure, writes nothing and returns one user-facing line.
+// Raft ID. Writes nothing unless the request succeeds. Errors are one user-facing line.
 Task<Result<void>> join_cluster(Env env, process::ServerOptions options, std::string id);
 
 }  // namespace skiff::membership

@@ -35,19 +35,19 @@ class LeadershipTerm final : public registry::Leadership {
  public:
   // `election` is null if the store's leader leads. Both outlive this.
   LeadershipTerm(const store::Store& store, const etcd::Election* election)
-      : store_(store), election_(election), token_(election ? election->term() : 0) {}
+      : store_(store), election_(election), election_term_(election ? election->term() : 0) {}
 
   bool is_held() const override {
     if (ended_) return false;
     return election_ ? election_->is_leader() : store_.leader_role() == store::LeaderRole::leader;
   }
-  store::Revision election_term() const override { return token_; }
+  store::Revision election_term() const override { return election_term_; }
   void end() noexcept { ended_ = true; }
 
  private:
   const store::Store& store_;
   const etcd::Election* election_;
-  store::Revision token_;
+  store::Revision election_term_;
   bool ended_ = false;
 };
 

@@ -20,7 +20,7 @@ struct TunnelOptions {
 struct TunnelTarget {
   std::string host;
   std::uint16_t port = 0;
-  // "HOST:PORT", or "" for the kubelet. bad_request: neither a pod nor the kubelet.
+  // "HOST:PORT", or "" for the kubelet. Fails with bad_request unless HOST is a pod's address.
   static Result<TunnelTarget> parse(const std::string& text, const TunnelOptions& options);
 };
 

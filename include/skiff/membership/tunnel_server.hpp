@@ -36,15 +36,15 @@ class TunnelServer final : public http::Handler {
   // Accepts a node's tunnel connection and returns when it ends.
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
 
-  // Where a connection to `target` ("ADDRESS:PORT" of a pod on the node, "" for its kubelet)
-  // begins: "127.0.0.1:PORT". "" when the node can be connected to like any other. The address is
-  // valid for one connection, made within a minute.
+  // Opens a listener that leads to `target` ("ADDRESS:PORT" of a pod on the node, "" for its
+  // kubelet), and returns its address, "127.0.0.1:PORT". Returns "" if the node needs no tunnel.
+  // The address is valid for one connection, made within a minute.
   std::string local_endpoint(const std::string& node, const std::string& target);
 
   // The address from which each tunneled node connects, by node name.
   std::map<std::string, std::string> sources() const;
 
-  // Closes all such ports.
+  // Closes all listeners.
   Task<void> stop();
 
  private:

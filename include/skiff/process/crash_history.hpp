@@ -26,7 +26,7 @@ class CrashHistory {
   // Returns the report's path, or "". Call once at startup.
   std::string archive_latest(WallTime now) const;
   // Returns the subjects that have crashed this build repeatedly. They are followed by the
-  // whole_namespace() of those that have several others beside them.
+  // whole_namespace() of each namespace that has several of them.
   std::vector<Subject> quarantined() const;
   Result<void> forget(const Subject& subject) const;
 

@@ -46,7 +46,7 @@ void free_space_if_full(const std::string& data_dir);
 // Creates the reserve as soon as there is room for it. Blocks only through `env.blocking`.
 Task<void> restore_reserve(Env env, std::string data_dir);
 
-// Where the runtime of the server with this data directory keeps its sockets.
+// Where the runtime of the node with this data directory keeps its sockets.
 std::string runtime_state_dir(const std::string& data_dir);
 
 }  // namespace skiff::process

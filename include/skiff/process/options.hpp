@@ -30,7 +30,7 @@ struct ServerOptions {
   std::string bind_address = "0.0.0.0";
   std::int64_t https_port = 6443;
   std::int64_t kubelet_port = 10250;
-  std::string node_name;  // default: the host's name, lower case
+  std::string node_name;  // default: that of the last start, else the host name
   std::string node_ip;    // default: that of the default route, else of lo
   // The dual-stack address of the other family, from --node-ip or detected; "" if none.
   std::string second_node_ip;
@@ -57,13 +57,13 @@ struct ServerOptions {
   bool autonomous = false;                   // an agent starts its last known pods without a server
   std::string datastore = "sqlite";
   std::string datastore_prefix = "/skiff";  // etcd key prefix
-  std::string datastore_ca;                 // file paths, named like their flags
+  std::string datastore_ca;                 // this and the next two are file paths
   std::string datastore_cert;
   std::string datastore_key;
   std::string datastore_user;
-  std::string datastore_password;  // a file
+  std::string datastore_password_file;
   std::string durability = "full";
-  std::string history;                   // default: 24h, over an etcd 1h
+  std::string history;                   // default: 24h, or 1h with etcd
   std::string deleted_volume_retention;  // default: `history` on a server, else 24h
   Duration deleted_volume_age{};         // the same as a duration
   std::string history_bytes = "256Mi";
@@ -89,7 +89,7 @@ struct ServerOptions {
   bool cluster_init = false;
   bool cluster_reset = false;
   std::string raft_election_timeout;
-  Duration raft_election_interval{};  // the same as a duration; 0: the default
+  Duration raft_election_duration{};  // the same as a duration; 0: the default
   std::string server;                 // the server to join, using `token`
   // For an agent: all configured servers. `server` is the current one.
   std::vector<std::string> servers;

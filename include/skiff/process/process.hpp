@@ -23,10 +23,10 @@ void raise_file_limit();
 // line.
 Result<void> make_data_dir(const std::string& path);
 
-// If skiff is killed while spawning a child, the child holds its sockets and locks until exec.
-// Waits up to two seconds for that, and lets the next skiff on this data directory do the same.
-// Call before opening sockets or locks. Returns false if another skiff is running on it.
-Task<bool> wait_for_predecessor(Clock* clock, std::string data_dir);
+// Locks the data directory until this process exits. Waits up to two seconds for the lock: if skiff
+// is killed while spawning a child, the child holds its sockets and locks until exec. Call before
+// opening sockets or other locks. Returns false if another skiff holds the lock.
+Task<bool> lock_data_dir(Clock* clock, std::string data_dir);
 
 // Shortly after startup, releases the executable pages and memory that only startup needed. Then
 // returns free heap memory to the kernel about once a minute, until it is cancelled.
@@ -60,8 +60,8 @@ int reexec();
 // an invalid setting on stderr and returns null.
 std::unique_ptr<Watchdog> start_watchdog(const std::string& data_dir);
 
-// Runs `Part` as the process's main component and returns the exit code.
-template <class Part>
+// Runs `Node` (the server or the agent) on the main event loop and returns the exit code.
+template <class Node>
 int run_process(ServerOptions options) {
   if (!set_log_level(options.log_level)) return 1;
   raise_file_limit();
@@ -72,10 +72,10 @@ int run_process(ServerOptions options) {
     MemoryMonitor memory{sys::MemoryLimitReader()};
     const OffloadPool workers(MemoryMonitor::limit() < (2ULL << 30U) ? 2 : 4);
     asio::io_context io(1);
-    Part part(io, std::move(options));
+    Node node(io, std::move(options));
     const std::unique_ptr<Watchdog> watchdog = start_watchdog(data_dir);
     if (!watchdog) return 1;
-    run_to_completion(io, part.run(&exit_code));
+    run_to_completion(io, node.run(&exit_code));
   }
   return exit_code == kRestartExitCode ? reexec() : exit_code;
 }

@@ -8,6 +8,6 @@ namespace skiff::process {
 
 WallTime process_start_time();
 
-void publish_process(metrics::Registry& registry);
+void publish_process_metrics(metrics::Registry& registry);
 
 }  // namespace skiff::process

@@ -6,8 +6,7 @@
 
 namespace skiff::server {
 
-// Runs until SIGINT or SIGTERM. Returns the exit code; what went wrong is on standard error, in one
-// line.
+// Runs until SIGINT or SIGTERM. Returns the exit code, and prints any error on one line.
 int run_server(process::ServerOptions options);
 
 }  // namespace skiff::server

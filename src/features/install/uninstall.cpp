@@ -95,7 +95,7 @@ Task<Result<void>> uninstall(Env env, UninstallArguments arguments) {
   if (!arguments.keep_data) SKIFF_CO_CHECK(confirm_data_deletion(arguments));
   // Under another init system, the administrator stops skiff.
   if (const auto service = ServiceManager::find()) SKIFF_CO_CHECK((*service)->remove());
-  const bool stopped = co_await process::wait_for_predecessor(env.clock, data_dir);
+  const bool stopped = co_await process::lock_data_dir(env.clock, data_dir);
   if (!stopped) {
     co_return Error{Code::conflict, "a manually started skiff process is using " + data_dir +
                                         "; stop it and try again"};

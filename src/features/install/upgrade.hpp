@@ -1,5 +1,5 @@
-// The files of an installed service, and the rollback of an upgrade, which also works after a power
-// failure. All functions block. See docs/decisions/0037-interrupted-upgrades.md.
+// The binaries of an installed service, and the rollback of an upgrade, which also works after a
+// power failure. All functions block. See docs/decisions/0037-interrupted-upgrades.md.
 #pragma once
 
 #include <string>

@@ -13,13 +13,13 @@ using client::resources::kNodes;
 
 namespace {
 
-class World {
+class PodCidrFixture {
  public:
-  World() : file_(directory_.path + "/pod-range") {}
+  PodCidrFixture() : file_(directory_.path + "/pod-range") {}
 
   // A starting server. opened() returns what it has opened.
   struct Start {
-    explicit Start(World& w)
+    explicit Start(PodCidrFixture& w)
         : informers(w.loop.env, w.api),
           range(w.loop.env, w.api, informers, "me", w.file_,
                 [&w](netlink::Ranges p) -> Task<Result<void>> {
@@ -76,9 +76,9 @@ class World {
 }  // namespace
 
 TEST_CASE("a new node sets up its network once it has a pod CIDR, and saves it") {
-  World w;
+  PodCidrFixture w;
   {
-    const World::Start start(w);
+    const PodCidrFixture::Start start(w);
     CHECK(w.opened() == "| ");
     w.put("other", "10.42.0.0/24");
     w.put("me", "");
@@ -87,56 +87,56 @@ TEST_CASE("a new node sets up its network once it has a pod CIDR, and saves it")
     CHECK(w.opened() == "10.42.1.0/24 ");
     CHECK(w.remembered() == "me 10.42.1.0/24");
   }
-  // Started again it has it at once, whether the cluster answers or not.
-  const World::Start again(w);
+  // After a restart, it uses the saved CIDR without waiting for the API server.
+  const PodCidrFixture::Start again(w);
   CHECK(w.opened() == "10.42.1.0/24 | ");
 }
 
 TEST_CASE("a node without a saved pod CIDR reads it from its Node") {
-  World w;
+  PodCidrFixture w;
   w.put("me", "10.42.3.0/24");
   SECTION("nothing there") {}
   SECTION("another node's") { w.remember("you 10.42.0.0/24"); }
   SECTION("nonsense") { w.remember("me ten"); }
   SECTION("two of one family") { w.remember("me 10.42.0.0/24,10.42.1.0/24"); }
-  const World::Start start(w);
+  const PodCidrFixture::Start start(w);
   CHECK(w.opened() == "10.42.3.0/24 | ");
   CHECK(w.remembered() == "me 10.42.3.0/24");
 }
 
 TEST_CASE("a dual-stack node") {
-  World w;
+  PodCidrFixture w;
   w.put("me", R"(10.42.3.0/24","fd00:42:0:3::/64)");
   {
-    const World::Start start(w);
+    const PodCidrFixture::Start start(w);
     CHECK(w.opened() == "10.42.3.0/24,fd00:42:0:3::/64 | ");
     CHECK(w.remembered() == "me 10.42.3.0/24,fd00:42:0:3::/64");
   }
-  const World::Start again(w);
+  const PodCidrFixture::Start again(w);
   CHECK(w.opened() == "10.42.3.0/24,fd00:42:0:3::/64 | ");
 }
 
 TEST_CASE("the Node's pod CIDR overrides the saved one") {
-  World w;
+  PodCidrFixture w;
   w.put("me", "10.42.3.0/24");
   w.remember("me 10.42.0.0/24");
-  const World::Start start(w);
+  const PodCidrFixture::Start start(w);
   CHECK(w.opened() == "10.42.0.0/24 | 10.42.3.0/24 ");
   CHECK(w.remembered() == "me 10.42.3.0/24");
 }
 
 TEST_CASE("a failed network set-up is retried and not saved") {
-  World w;
+  PodCidrFixture w;
   w.check_admission(true);
   {
-    const World::Start start(w);
-    CHECK(start.began);  // nothing was known to begin with
+    const PodCidrFixture::Start start(w);
+    CHECK(start.began);  // there was no CIDR at startup
     w.put("me", "10.42.3.0/24");
     CHECK(w.opened() == "| 10.42.3.0/24 ");
     w.loop.run(5s);
     CHECK(w.opened() == "10.42.3.0/24 ");
     CHECK(w.remembered().empty());
   }
-  const World::Start again(w);
+  const PodCidrFixture::Start again(w);
   CHECK_FALSE(again.began);
 }

@@ -14,7 +14,7 @@ using namespace skiff::test;
 
 namespace {
 
-// Real time, on a machine whose calendar begins in 1970.
+// Real time, on a machine whose wall clock starts in 1970.
 class EpochClock final : public Clock {
  public:
   TimePoint now() const noexcept override { return real_.now(); }

@@ -25,7 +25,7 @@ TEST_CASE("etcd settings come from flags and the files that they name") {
   options.datastore_cert = file("cert", "CERT\n");
   options.datastore_key = file("key", "KEY\n");
   options.datastore_user = "skiff";
-  options.datastore_password = file("password", " pass word\r\n");
+  options.datastore_password_file = file("password", " pass word\r\n");
   options.history_age = std::chrono::hours(1);
   const auto read = etcd_options(options, "cafe");
   REQUIRE(read.has_value());
@@ -38,7 +38,7 @@ TEST_CASE("etcd settings come from flags and the files that they name") {
   CHECK(read->user == "skiff");
   CHECK(read->password == " pass word");
   CHECK(read->history == std::chrono::hours(1));
-  options.datastore_password = file("password", "\n");
+  options.datastore_password_file = file("password", "\n");
   CHECK(etcd_options(options, "").error().message.find("--datastore-password-file") == 0);
   options.datastore_ca = dir + "/none";
   CHECK(etcd_options(options, "").error().message.find("--datastore-cafile") == 0);

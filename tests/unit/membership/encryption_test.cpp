@@ -110,7 +110,7 @@ TEST_CASE("keys are read from a command, with a timeout") {
   CHECK(run_key_command("yes", 10s).error().message == "\"yes\" exceeded the output size limit");
 }
 
-TEST_CASE("touching an object changes nothing but its revision") {
+TEST_CASE("rewriting an object changes nothing but its revision") {
   Loop loop;
   const auto store = make_store(loop);
   const store::ItemPtr before = put(loop, *store, "/core/secrets/a/s");
