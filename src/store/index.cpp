@@ -94,7 +94,7 @@ void Index::remove(std::string_view key) {
   merge_if_sparse(at.leaf);
 }
 
-// Keeps leaves at least a quarter full if an adjacent leaf has space.
+// Removes an empty leaf, or merges it with the next if together they are at most half full.
 void Index::merge_if_sparse(std::size_t leaf_index) {
   const auto at = leaves_.begin() + static_cast<std::ptrdiff_t>(leaf_index);
   if (at->slots.empty()) {

@@ -1,4 +1,4 @@
-// The on-disk encoding of record fields, shared by all file-based logs.
+// The on-disk encoding of record fields, shared by the database and snapshots.
 #pragma once
 
 #include <cstdint>

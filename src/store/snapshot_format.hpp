@@ -23,16 +23,16 @@ struct BlockHeader {
   std::uint64_t checksum = 0;
 };
 
-void put_number(std::string& out, std::uint64_t n, std::size_t bytes);
-std::uint64_t get_number(std::string_view in);  // all of it, little-endian
+void put_little_endian(std::string& out, std::uint64_t n, std::size_t bytes);
+std::uint64_t get_little_endian(std::string_view in);  // all of it, little-endian
 
-// `body` as block number `index`.
+// Encodes `body` as block number `index`.
 std::string encode_block(BlockType type, std::uint64_t index, std::string_view body);
 BlockHeader decode_block_header(std::string_view bytes);
 std::uint64_t block_checksum(std::uint32_t type, std::uint64_t index, std::string_view body);
 
 void put_record(std::string& out, const Item& item, const Encryptor* encryptor);
-// Advances `in`. An error's message completes "the snapshot has".
+// Advances `in`. The caller prefixes an error's message with "the snapshot PATH has".
 Result<Record> get_record(std::string_view& in, const Encryptor* encryptor);
 
 std::string encode_metadata(const SnapshotInfo& info);

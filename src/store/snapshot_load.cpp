@@ -64,7 +64,7 @@ class Reader {
       return Error{Code::invalid, info_.path + " is not a skiff snapshot"};
     }
     if (!complete) return truncated_error();
-    const std::uint64_t format = get_number(begin.substr(kSnapshotMagic.size()));
+    const std::uint64_t format = get_little_endian(begin.substr(kSnapshotMagic.size()));
     info_.format = static_cast<int>(format);
     if (format > kSnapshotFormat) {
       return snapshot_error("was written by a newer skiff (format " + std::to_string(format) +
@@ -114,8 +114,8 @@ class Reader {
 
   Result<void> check_trailer(std::uint64_t offset) {
     const bool matches = body_.size() == 16 &&
-                         get_number(std::string_view(body_).substr(0, 8)) == info_.keys &&
-                         get_number(std::string_view(body_).substr(8, 8)) == offset;
+                         get_little_endian(std::string_view(body_).substr(0, 8)) == info_.keys &&
+                         get_little_endian(std::string_view(body_).substr(8, 8)) == offset;
     if (!matches) return corrupt_error("totals do not match");
     return in_.peek() == std::ifstream::traits_type::eof()
                ? Result<void>()

@@ -17,7 +17,7 @@ namespace skiff::store {
 
 struct Watcher;
 
-// Watchers that are found together.
+// Watchers that are indexed under the same key, range or attribute.
 struct WatchGroup {
   std::vector<Watcher*> members;
   std::string begin;  // of range groups
@@ -43,8 +43,8 @@ struct Watcher {
   bool awaits_backfill = false;  // lagging, and its start is not in the history yet
 };
 
-// Covers the key space with segments, each knowing which ranges contain it. Looking up a key costs
-// one search plus the ranges that match.
+// Divides the key space into segments, each with a list of the ranges that contain it. Looking up a
+// key costs one search plus the ranges that match.
 class RangeTable {
  public:
   WatchGroup& join(const Range& range);
@@ -92,7 +92,7 @@ class WatchDispatcher : public std::enable_shared_from_this<WatchDispatcher> {
   void publish(const Change& change);
   // Call after publishing a batch up to `now`. Wakes the watches that have events.
   void end_batch(Revision now);
-  // The history is about to forget `change`: lagging watches get it first.
+  // The history is about to drop `change`: lagging watches get it first.
   void before_drop(const Change& change);
   // Ends every watch with `error`, because the history that they read was replaced.
   void end_all(const Error& error);

@@ -165,7 +165,7 @@ struct SqliteOptions {
   std::size_t history_bytes = 256U << 20U;
   // A paginated state read scans all current versions, so each scan collects this many keys (at
   // most twice as many), at about 150 bytes each.
-  std::size_t tracked_keys = 256U << 10U;
+  std::size_t keys_per_scan = 256U << 10U;
   std::shared_ptr<const Encryptor>
       encryptor;  // null: no encryption, and encrypted values cannot be read
 };

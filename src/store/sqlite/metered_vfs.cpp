@@ -71,7 +71,7 @@ constexpr int kFrameHeader = 24;
 constexpr int kFramePage = 4096;
 constexpr int kWalBufferBytes = 16 * (kFrameHeader + kFramePage);
 
-// SQLite allocates it; the file of the VFS below follows right behind.
+// SQLite allocates it; the underlying VFS's file follows it in memory.
 struct MeteredFile {
   sqlite3_file base;
   DiskState* disk;
@@ -248,7 +248,7 @@ MeteredVfs::MeteredVfs(std::shared_ptr<DiskState> disk)
   vfs_.zName = name_.c_str();
   vfs_.szOsFile = static_cast<int>(sizeof(MeteredFile)) + real_->szOsFile;
   vfs_.pAppData = this;
-  // These look at the VFS they are called with; the others do not care.
+  // These methods use their VFS argument, so they must be given the underlying one.
   vfs_.xOpen = open;
   vfs_.xDelete = [](sqlite3_vfs* v, const char* path, int sync) {
     return underlying(v)->xDelete(underlying(v), path, sync);

@@ -55,8 +55,8 @@ class WalIndex {
   std::array<std::atomic<int>, kLocks> locks_{};  // -1: exclusive; else how many share it
 };
 
-// Registers itself with SQLite under a name of its own; passes reads and writes on to the VFS below
-// (https://www.sqlite.org/vfs.html). The first connection locks the database against all other
+// Registers itself with SQLite under a name of its own; forwards reads and writes to the underlying
+// VFS (https://www.sqlite.org/vfs.html). The first connection locks the database against all other
 // processes for as long as it is open; more connections of this VFS may join it, each on a thread
 // of its own. Must outlive them.
 class MeteredVfs {
@@ -69,7 +69,7 @@ class MeteredVfs {
   DiskState& disk() noexcept { return *disk_; }
   const char* name() const noexcept { return name_.c_str(); }
   sqlite3_vfs* handle() noexcept { return &vfs_; }
-  // Whether there is such a file, by the VFS below.
+  // Whether the file exists, according to the underlying VFS.
   bool exists(const std::string& path) const;
 
  private:

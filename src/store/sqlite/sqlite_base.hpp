@@ -26,7 +26,7 @@ constexpr unsigned kEncrypted = 4;  // by SqliteOptions::encryptor
 constexpr unsigned kXxh3 = 16;      // always set
 
 // The columns of a record in `records`, in the order that raw_record() reads them.
-#define SKIFF_COLUMNS \
+#define SKIFF_RECORD_COLUMNS \
   "revision, previous, created, flags, checksum, key, attributes, value, time, author"
 
 // The single row of the `mark` table.

@@ -11,8 +11,8 @@ namespace {
 // Compaction starts once this much has been appended, since each round rewrites pages.
 constexpr std::size_t kRoundRows = 512;
 constexpr std::size_t kRoundBytes = 4U << 20U;
-// A step moves this many records, or twice what the last append wrote: so no load outruns it, and a
-// step costs no more than an append of that load.
+// A step moves this many records, or twice what the last append wrote: compaction then keeps up
+// with any load, at a cost proportional to the appends.
 constexpr std::size_t kStepRows = 48;
 constexpr std::size_t kMaxStepRows = 4096;
 constexpr std::size_t kStepBytes = 512U << 10U;
@@ -22,7 +22,7 @@ constexpr std::int64_t kTrimBlocks = 2;  // maximum blocks dropped per step
 constexpr std::int64_t kMinPinnedBytes = 256 << 20;
 // A requested drop is done only if it frees at least this many bytes.
 constexpr std::int64_t kDropThreshold = 256 << 10;
-// Free pages are given back when they are many: they would be used again soon enough otherwise.
+// Free pages are released only above this number, because fewer are soon reused.
 constexpr std::int64_t kVacuumThresholdPages = 1024;
 // Pages freed per vacuum step. The cost is dominated by freelist lookups (up to a thousand entries
 // per page), so a step frees fewer pages when lookups are slow.
@@ -52,7 +52,7 @@ bool SqliteFile::compaction_due(WallTime now) const noexcept {
     return true;
   if (compaction_target_ > metadata_.compacted && metadata_.history_bytes >= kDropThreshold)
     return true;
-  // Once an hour of a day's history, and not with every commit.
+  // The slack batches expiry: once an hour with a day of retention, instead of on every commit.
   const auto slack = std::chrono::floor<WallTime::duration>(options_->history / 24);
   return oldest_block_time_ && past_retention(*oldest_block_time_, now - slack);
 }
@@ -158,9 +158,9 @@ int SqliteFile::vacuum(RemainingWork& remaining) {
   const std::int64_t before = page_lookups();
   const int code =
       exec(("PRAGMA incremental_vacuum(" + std::to_string(vacuum_pages_) + ")").c_str());
-  const std::int64_t took = page_lookups() - before;
-  if (took < kFewLookups) vacuum_pages_ *= 2;
-  if (took > kManyLookups) vacuum_pages_ /= 2;
+  const std::int64_t lookups = page_lookups() - before;
+  if (lookups < kFewLookups) vacuum_pages_ *= 2;
+  if (lookups > kManyLookups) vacuum_pages_ /= 2;
   return code;
 }
 

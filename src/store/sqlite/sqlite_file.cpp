@@ -130,7 +130,7 @@ int SqliteFile::write_metadata(const Metadata& metadata) {
   return write_metadata_.run();
 }
 
-// Takes the place of the key's version on disk at once: volatile keys keep no history there. What
+// Replaces the key's version on disk immediately: volatile keys keep no history there. What
 // that version superseded may still await compaction, so the new record inherits the link to it.
 int SqliteFile::write_buffered(const BufferedRecord& buffered) {
   Revision inherited = 0;
@@ -171,7 +171,7 @@ Result<void> SqliteFile::append(const std::vector<Record>& records, bool flush) 
   }
   if (flush) queue_flush();
   const std::vector<ItemPtr> due = take_flush(kFlushBatch);
-  // Volatile records leave no trace of their revision, but no other may get it after a crash.
+  // The revisions of volatile records are not on disk, but must not be reused after a crash.
   const bool reserve =
       newest_volatile != 0 && (metadata_.clean || newest_volatile > metadata_.reserved_revision);
   last_append_rows_ = rows.size() + due.size();

@@ -17,7 +17,7 @@
 namespace skiff::store {
 
 // PATH-mark: the newest revision that was known to be on disk, written after every durable append
-// and never waited for. A write-ahead log that recovers less than this has lost something.
+// and never synced. A write-ahead log that recovers less than this has lost something.
 class DurableRevisionFile {
  public:
   DurableRevisionFile(std::shared_ptr<MeteredVfs> vfs, std::string path);
@@ -55,7 +55,7 @@ class SqliteFile final : private Connection {
   // Writes buffered records and syncs.
   Result<void> sync();
 
-  // Puts `state` in place of everything; durable on return.
+  // Replaces all contents with `state`; durable on return.
   Result<void> replace(const Log::Recovered& at, const std::vector<Record>& state);
 
   // history() and state() need not read before `target` any more.
@@ -74,8 +74,7 @@ class SqliteFile final : private Connection {
   Result<RemainingWork> compact_step(WallTime now);
 
   int wal_pages() const noexcept { return wal_pages_; }
-  // Returns true if the file ends with so much free space that truncating it in a checkpoint will
-  // be slow.
+  // Returns true once vacuuming has freed enough pages for a checkpoint to truncate the file.
   bool truncation_due() const noexcept;
   Result<CheckpointResult> checkpoint();
   // Call when the reader has checkpointed the whole WAL.
@@ -126,7 +125,7 @@ class SqliteFile final : private Connection {
   Result<void> run_script(const std::string& sql, std::string_view operation);
   Result<void> prepare();
   Result<void> load_metadata();
-  Result<void> check_nothing_lost(Revision newest);
+  Result<void> check_durable_revision(Revision newest);
 
   Result<void> load_digest();
   void count_row(const RowLinks& row, std::size_t bytes);
@@ -159,7 +158,7 @@ class SqliteFile final : private Connection {
   bool past_retention(WallTime superseded_time, WallTime now) const noexcept;
   bool is_pinned(std::int64_t position, std::int64_t history_bytes) const noexcept;
   int vacuum(RemainingWork& remaining);
-  std::int64_t page_lookups();  // of pages by this connection, wherever they were
+  std::int64_t page_lookups();  // this connection's page cache hits and misses
 
   bool syncs_every_commit() const noexcept { return options_->durability == Durability::full; }
 

@@ -22,7 +22,7 @@ constexpr std::uint64_t kMaxUnsyncedBytes = 256U << 10U;
 // The pause between background steps that free disk space. It leaves the CPUs mostly to other work
 // and lets one truncation finish before the next.
 constexpr Duration kVacuumPause = 500us;
-constexpr std::size_t kRecordsPerLookup = 500;  // records per lookup
+constexpr std::size_t kRecordsPerLookup = 500;
 
 // Writes run in order on the writer thread. Reads and checkpoints run concurrently on the reader
 // thread. Members belong to the writer thread unless marked otherwise.
@@ -31,7 +31,7 @@ class SqliteLog final : public Log {
   SqliteLog(Env env, SqliteOptions options, std::shared_ptr<DiskState> disk)
       : env_(env),
         volatile_interval_(options.volatile_interval),
-        tracked_keys_(options.tracked_keys),
+        keys_per_scan_(options.keys_per_scan),
         disk_(std::move(disk)),
         last_flush_(env.clock->now()) {}
   ~SqliteLog() override {
@@ -109,11 +109,11 @@ class SqliteLog final : public Log {
     co_return all;
   }
   Task<Result<std::vector<Record>>> state(Range range, Revision at, std::size_t limit) override {
-    PagedStateReader pages(*this, std::move(range), at, limit == 0 ? SIZE_MAX : tracked_keys_);
+    PagedStateReader pages(*this, std::move(range), at, limit == 0 ? SIZE_MAX : keys_per_scan_);
     co_return co_await pages.next(limit);
   }
   std::unique_ptr<StateReader> read_state(Range range, Revision at) override {
-    return std::make_unique<PagedStateReader>(*this, std::move(range), at, tracked_keys_);
+    return std::make_unique<PagedStateReader>(*this, std::move(range), at, keys_per_scan_);
   }
   Task<Result<std::vector<Record>>> superseded_by(std::vector<Record> records) override {
     std::vector<Record> all;
@@ -216,7 +216,7 @@ class SqliteLog final : public Log {
       if (*done) co_return Result<void>();
     }
   }
-  // Adds to `out` what was found, as far as `limit` (0: all of it).
+  // Appends the search results to `out` until it has `limit` records (0: no limit).
   Task<Result<void>> fetch(SearchPtr search, std::size_t limit, std::vector<Record>* out) {
     while (!search->newest.empty() || !search->found.empty()) {
       const std::size_t maximum = limit == 0 ? SIZE_MAX : limit - out->size();
@@ -388,23 +388,23 @@ class SqliteLog final : public Log {
 
   Env env_;
   Duration volatile_interval_;
-  std::size_t tracked_keys_;
+  std::size_t keys_per_scan_;
   std::shared_ptr<DiskState> disk_;
-  TimePoint last_flush_;                      // the loop's
-  std::multiset<Revision> reader_revisions_;  // the loop's: states that are being read
+  TimePoint last_flush_;                      // event loop only
+  std::multiset<Revision> reader_revisions_;  // event loop only: revisions being read
   std::unique_ptr<WriteMeter> meter_;
   std::unique_ptr<SqliteFile> file_;
-  std::unique_ptr<SqliteReader> reader_;  // the reader thread's
+  std::unique_ptr<SqliteReader> reader_;  // reader thread only
   metrics::Gauge* size_ = nullptr;
   WallTime now_{};  // time of the last append
   bool step_posted_ = false;
-  int compact_calls_ = 0;  // calls of compact() that take the steps
+  int compact_calls_ = 0;  // compact() calls in progress
   bool checkpointing_ = false;
   bool error_logged_ = false;
   int passes_ = 0;
-  std::atomic<Revision> compacted_{0};             // any thread's
-  std::atomic<bool> stopping_{false};              // any thread's
-  std::atomic<bool> reader_checkpointing_{false};  // any thread's: running or queued
+  std::atomic<Revision> compacted_{0};             // any thread
+  std::atomic<bool> stopping_{false};              // any thread
+  std::atomic<bool> reader_checkpointing_{false};  // any thread: running or queued
   BlockingPool reader_thread_{1};
   BlockingPool writer_thread_{1};
 };

@@ -1,4 +1,4 @@
-// Opens the SQLite log on a caller-provided VFS, for tests.
+// Opens the SQLite log with the caller's I/O counters and fault injection settings, for tests.
 #pragma once
 
 #include <memory>

@@ -14,7 +14,7 @@ constexpr std::size_t kSize = 24;
 
 std::string encode_revision(Revision revision) {
   std::string out(kMagic);
-  put_number(out, static_cast<std::uint64_t>(revision), 8);
+  put_little_endian(out, static_cast<std::uint64_t>(revision), 8);
   return out;
 }
 
@@ -50,10 +50,10 @@ std::optional<Revision> DurableRevisionFile::read() {
   std::array<char, kSize> bytes{};
   if (file_->pMethods->xRead(file_, bytes.data(), kSize, 0) != SQLITE_OK) return std::nullopt;
   const std::string_view contents(bytes.data(), kSize);
-  const auto revision = static_cast<Revision>(get_number(contents.substr(8, 8)));
+  const auto revision = static_cast<Revision>(get_little_endian(contents.substr(8, 8)));
   const std::string expected = encode_revision(revision);
   if (!contents.starts_with(expected)) return std::nullopt;
-  const std::uint64_t sum = get_number(contents.substr(16));
+  const std::uint64_t sum = get_little_endian(contents.substr(16));
   if (sum != checksum(expected, kSize)) return std::nullopt;  // torn
   return revision;
 }
@@ -61,7 +61,7 @@ std::optional<Revision> DurableRevisionFile::read() {
 void DurableRevisionFile::write(Revision revision) {
   if (!open()) return;
   std::string bytes = encode_revision(revision);
-  put_number(bytes, checksum(bytes, kSize), 8);
+  put_little_endian(bytes, checksum(bytes, kSize), 8);
   file_->pMethods->xWrite(file_, bytes.data(), static_cast<int>(bytes.size()), 0);
 }
 

@@ -1,4 +1,4 @@
-// Checks, opens, creates and upgrades the database file.
+// Checks, opens and creates the database file.
 #include <fcntl.h>
 #include <sys/vfs.h>
 #include <unistd.h>
@@ -11,7 +11,7 @@
 namespace skiff::store {
 namespace {
 
-// A new file is only sure to be found again once its directory is on disk.
+// A new file survives a crash only after its directory is synced.
 void sync_directory(const std::string& path) {
   const int fd = ::open(directory_of(path).c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (fd < 0) return;
@@ -188,7 +188,7 @@ Result<void> SqliteFile::prepare() {
       {&begin_, "BEGIN IMMEDIATE"},
       {&commit_, "COMMIT"},
       {&insert_,
-       "INSERT INTO records(" SKIFF_COLUMNS ") VALUES(?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)"},
+       "INSERT INTO records(" SKIFF_RECORD_COLUMNS ") VALUES(?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)"},
       {&delete_, "DELETE FROM records WHERE revision=?1 RETURNING previous, flags"},
       {&previous_of_, "SELECT previous FROM records WHERE revision=?1"},
       {&write_metadata_,
@@ -198,7 +198,7 @@ Result<void> SqliteFile::prepare() {
        "SELECT revision, previous, time, flags FROM records WHERE revision>?1"
        " ORDER BY revision LIMIT ?2"},
       // Volatile records have no history.
-      {&superseded_, "SELECT " SKIFF_COLUMNS " FROM records WHERE revision=?1 AND (flags & 2)=0"},
+      {&superseded_, "SELECT " SKIFF_RECORD_COLUMNS " FROM records WHERE revision=?1 AND (flags & 2)=0"},
       {&insert_block_,
        "INSERT INTO history(ended, until, bytes, checksum, directory, rows)"
        " VALUES(?1, ?2, ?3, ?4, ?5, ?6)"},
@@ -232,7 +232,7 @@ Result<void> SqliteFile::load_metadata() {
   Revision newest = query_int("SELECT max(revision) FROM records", code);
   if (code != SQLITE_OK) return error(code, "read");
   newest = std::max({newest, metadata_.compacted, metadata_.archived_revision});
-  SKIFF_CHECK(check_nothing_lost(newest));
+  SKIFF_CHECK(check_durable_revision(newest));
   last_revision_ = std::max(newest, metadata_.reserved_revision);
   recovered_ = {last_revision_, metadata_.compacted, metadata_.clean ? 0 : last_revision_};
   const std::string tail =
@@ -244,7 +244,7 @@ Result<void> SqliteFile::load_metadata() {
   return {};
 }
 
-Result<void> SqliteFile::check_nothing_lost(Revision newest) {
+Result<void> SqliteFile::check_durable_revision(Revision newest) {
   const auto durable = durable_revision_.read();
   if (!syncs_every_commit())
     durable_revision_.remove();  // relaxed durability may lose acknowledged writes

@@ -1,4 +1,4 @@
-// Checks before opening a database, and the initial contents of a new one.
+// The schema of the `history` table, and detection of network filesystems.
 #pragma once
 
 #include <cstdint>

@@ -9,7 +9,7 @@ namespace {
 
 constexpr std::size_t kReadBytes = 2U << 20U;
 constexpr std::size_t kReadRows = 2000;
-constexpr std::int64_t kSearchRows = 10'000;  // looked at in a slice
+constexpr std::int64_t kSearchRows = 10'000;  // rows scanned per slice
 constexpr std::size_t kFetchRows = 500;
 
 }  // namespace
@@ -20,8 +20,8 @@ Result<void> SqliteReader::open() {
       "PRAGMA cache_size=-256; PRAGMA cell_size_check=ON; PRAGMA temp_store=MEMORY; "
       "PRAGMA trusted_schema=OFF; PRAGMA synchronous=FULL");
   const std::pair<Statement*, const char*> statements[] = {
-      {&read_, "SELECT " SKIFF_COLUMNS " FROM records WHERE revision>?1 ORDER BY revision"},
-      {&by_revision_, "SELECT " SKIFF_COLUMNS " FROM records WHERE revision=?1"},
+      {&read_, "SELECT " SKIFF_RECORD_COLUMNS " FROM records WHERE revision>?1 ORDER BY revision"},
+      {&by_revision_, "SELECT " SKIFF_RECORD_COLUMNS " FROM records WHERE revision=?1"},
       {&records_,
        "SELECT revision, flags, key FROM records WHERE revision>?1 AND revision<=?2"
        " ORDER BY revision LIMIT ?3"},

@@ -22,7 +22,7 @@ class SqliteReader final : private Connection {
 
   Result<void> open();
 
-  // Looks at what the tail of `records` supersedes; before the first read().
+  // Collects the revisions that the tail of `records` supersedes. Call before the first read().
   Result<void> begin_replay(Revision archived_revision, const RowDigest& expected);
   // Returns the next batch of current versions in revision order, or an empty one at the end. Fails
   // instead of ending if the rows do not match the digest.
@@ -40,7 +40,7 @@ class SqliteReader final : private Connection {
 
     // Where a version was seen: `block` of `history`, or 0 for `records`.
     struct RowLocation {
-      Revision revision = 0;  // 0: there is none, or it is an erase
+      Revision revision = 0;  // 0: none; negative: a tombstone
       std::int64_t block = 0;
       std::size_t offset = 0;
       std::size_t size = 0;
@@ -52,13 +52,14 @@ class SqliteReader final : private Connection {
     bool records_done = false;
 
     void enforce_max_results();
-    void truncate(std::size_t limit);  // only the first of what was found; 0: all of it
+    void truncate(std::size_t limit);  // drops deleted keys; keeps `limit` results (0: all)
   };
-  // False when there is more to look at.
+  // Scans one slice. Returns true when the search is complete.
   Result<bool> search(Search& search);
-  // The next rows of what was found, removed from it: at most `limit`, and at most a few hundred.
+  // Reads the next results and removes them from `search`: at most `limit`, and at most a few
+  // hundred.
   Result<std::vector<Record>> fetch(Search& search, std::size_t limit = SIZE_MAX);
-  // The versions that these superseded; they come in order of revision.
+  // Returns the versions that `records`, which are in revision order, superseded.
   Result<std::vector<Record>> superseded_by(std::span<const Record> records);
 
  private:
@@ -88,7 +89,7 @@ class SqliteReader final : private Connection {
 
   Statement read_, by_revision_, records_, blocks_, rows_;
   std::vector<Revision> superseded_;  // ascending
-  std::size_t next_superseded_ = 0;   // of those
+  std::size_t next_superseded_ = 0;   // index into `superseded_`
   Revision replayed_revision_ = 0;
   RowDigest expected_, found_;
 };

@@ -8,7 +8,7 @@ Result<void> SqliteFile::replace(const Log::Recovered& at, const std::vector<Rec
   Metadata metadata = metadata_;
   metadata.compacted = at.revision;  // a snapshot has no history
   metadata.reserved_revision = at.revision;
-  metadata.clean = false;  // watches from before end here
+  metadata.clean = false;  // earlier watches cannot resume
   metadata.archived_revision = at.revision;
   metadata.history_bytes = 0;
   const auto body = [&] {

@@ -1,4 +1,4 @@
-// A prepared statement. Reset on the way out of every use, so that none keeps a transaction open.
+// A prepared statement. Reset it after every use, so that it keeps no transaction open.
 #pragma once
 
 #include <sqlite3.h>
@@ -36,7 +36,7 @@ class Statement {
     return *this;
   }
   int step() { return sqlite3_step(handle_); }
-  // One that returns no rows: SQLITE_OK when done.
+  // Executes and resets the statement, ignoring any row. Returns SQLITE_OK on success.
   int run() {
     const int code = step();
     sqlite3_reset(handle_);
@@ -45,7 +45,6 @@ class Statement {
   void reset() { sqlite3_reset(handle_); }
 
   std::int64_t integer(int column) const { return sqlite3_column_int64(handle_, column); }
-  bool is_null(int column) const { return sqlite3_column_type(handle_, column) == SQLITE_NULL; }
   // Valid until the next step or reset.
   std::string_view bytes(int column) const {
     const void* data = sqlite3_column_blob(handle_, column);

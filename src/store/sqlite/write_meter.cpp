@@ -24,9 +24,9 @@ void WriteMeter::count(std::string_view key, std::size_t bytes) {
   const std::string_view name = resource_of(key);
   auto it = counters_.find(name);
   if (it == counters_.end()) {
-    const bool known = counters_.size() < kMaxNames && name.size() <= 128;
-    metrics::Counter& c = counter(known ? std::string(name) : "other");
-    if (!known) {
+    const bool tracked = counters_.size() < kMaxNames && name.size() <= 128;
+    metrics::Counter& c = counter(tracked ? std::string(name) : "other");
+    if (!tracked) {
       c.add(static_cast<double>(bytes));
       return;
     }

@@ -16,7 +16,7 @@ class WriteMeter {
   explicit WriteMeter(metrics::Registry& registry) : registry_(registry) {}
   // On the writer's thread.
   void count(std::string_view key, std::size_t bytes);
-  // "/core/pods/ns/name" is of "core/pods".
+  // Returns "core/pods" for "/core/pods/ns/name".
   static std::string_view resource_of(std::string_view key);
 
  private:

@@ -72,7 +72,7 @@ class CrashVfs {
 
   std::map<std::string, std::shared_ptr<File>> files;
   std::uint64_t operations = 0;  // writes, syncs, truncations, deletions
-  std::uint64_t fail_from = 0;   // the power goes at this operation; 0: never
+  std::uint64_t fail_from = 0;   // power is lost at this operation; 0: never
   std::uint64_t fail_once = 0;   // this operation alone fails
   int failure = SQLITE_IOERR;    // SQLITE_FULL: that instead, where it can be
 
@@ -137,7 +137,7 @@ class CrashVfs {
     const std::string bytes(static_cast<const char*>(from), static_cast<std::size_t>(n));
     const int full = h.vfs->failure == SQLITE_FULL ? SQLITE_FULL : SQLITE_IOERR_WRITE;
     const int code = h.vfs->count(full);
-    // A write that fails may have got somewhere.
+    // A failed write may be partly applied.
     h.file->unsynced.push_back({static_cast<std::size_t>(at), bytes});
     if (code == SQLITE_OK) put(h.file->now, static_cast<std::size_t>(at), bytes);
     return code;

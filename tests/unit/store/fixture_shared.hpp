@@ -142,7 +142,7 @@ class SharedLog final : public Log {
       listener_->deliver(records);
     }
   }
-  // A snapshot of what all agree on, in place of what was not heard.
+  // Installs a snapshot of the committed state instead of the undelivered records.
   void receive_snapshot() {
     undelivered_.clear();
     std::vector<Record> state;
@@ -156,7 +156,7 @@ class SharedLog final : public Log {
   bool slow = false;     // reads of history wait
 
  private:
-  // Another server has bytes of its own.
+  // Another server has its own copy of each item.
   static Record copy(const Record& record) {
     Record out = record;
     out.item = std::make_shared<Item>(*record.item);

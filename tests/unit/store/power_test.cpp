@@ -153,7 +153,7 @@ std::uint64_t operations_of(std::uint64_t seed) {
   return vfs.operations;
 }
 
-// The workload of `seed` with the power going at operation `at`.
+// The workload of `seed` with a power loss at operation `at`.
 void lose_power(std::uint64_t seed, std::uint64_t at) {
   INFO("seed " << seed << ", power lost at operation " << at);
   CrashVfs vfs;

@@ -222,7 +222,7 @@ class World {
   std::vector<Reader> readers_;
   std::vector<Operation> operations_;
   std::vector<std::string> keys_;
-  std::vector<Operation> absent_;  // said not to have been written
+  std::vector<Operation> absent_;  // reported as not written
   std::int64_t now_ = 0;
   int acknowledged_ = 0;
 };

@@ -24,7 +24,7 @@ Verdict check(std::vector<Operation> history) {
   return check_linearizable(std::move(history)).verdict;
 }
 
-// A register that behaves, used by clients that overlap: each acts at one moment of its span.
+// A correct register with concurrent clients: each acts at one moment of its span.
 std::vector<Operation> linearizable_history(SeededRandom& random, int count) {
   std::vector<Operation> out;
   std::int64_t value = 0;

@@ -409,7 +409,7 @@ void run_file(const std::filesystem::path& path) {
   }
 }
 
-TEST_CASE("scripted registry scenarios") {
+TEST_CASE("scripted store scenarios") {
   std::vector<std::filesystem::path> files;
   for (const auto& entry : std::filesystem::directory_iterator(SKIFF_TESTDATA)) {
     if (entry.path().extension() == ".txt") files.push_back(entry.path());

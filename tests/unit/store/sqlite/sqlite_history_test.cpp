@@ -16,7 +16,7 @@ class HistoryModel {
     options_.path = directory_.file();
     options_.durability = Durability::relaxed;
     options_.history_bytes = 20'000;
-    options_.tracked_keys = 3;
+    options_.keys_per_scan = 3;
     open();
   }
 
@@ -65,7 +65,7 @@ class HistoryModel {
   void check_history(const Range& range, Revision after, Revision until, std::size_t limit) {
     INFO("history of [" << range.begin << ", " << range.end << ") in (" << after << ", " << until
                         << "], compacted " << log_->compacted());
-    const Revision before = log_->compacted();  // it moves by itself
+    const Revision before = log_->compacted();  // retention advances it
     const auto got = loop_.run(log_->history(range, after, until, limit));
     if (!got) {
       CHECK(got.error().code == Code::expired);
@@ -83,7 +83,7 @@ class HistoryModel {
   void check_state(const Range& range, Revision at, std::size_t limit) {
     INFO("state of [" << range.begin << ", " << range.end << ") at " << at << ", compacted "
                       << log_->compacted());
-    const Revision before = log_->compacted();  // it moves by itself
+    const Revision before = log_->compacted();  // retention advances it
     const auto got = loop_.run(log_->state(range, at, limit));
     if (!got) {
       CHECK(got.error().code == Code::expired);
@@ -248,14 +248,14 @@ TEST_CASE("history is retained by age and size") {
   machine.stop();
 }
 
-// More keys than are noted at once.
+// More keys than one scan collects.
 TEST_CASE("a large state is read in pages while it changes") {
   constexpr int kKeys = 30'000;
   Directory directory;
   Machine machine(directory.file());
   machine.options.durability = Durability::relaxed;
   machine.options.history_bytes = 1U << 20U;
-  machine.options.tracked_keys = 2000;
+  machine.options.keys_per_scan = 2000;
   REQUIRE(machine.start().has_value());
   const auto write = [&](int from, int to, const std::string& value) {
     std::vector<Op> some;

@@ -53,7 +53,7 @@ TEST_CASE("a truncated database is detected") {
     const std::string old = file_contents(wal);
     REQUIRE(machine.start().has_value());
     machine.stop();
-    CHECK_FALSE(fs::exists(wal));  // closed in order
+    CHECK_FALSE(fs::exists(wal));  // closed cleanly
     crash_after(machine, 200);
     write_contents(wal, old);
     CHECK(has(message_of(machine.start()), "was already on disk"));
