@@ -43,7 +43,7 @@ class Core {
     return skiff_engine_servers_committed(engine_.get(), now(), index, servers.data->data(),
                                           servers.data->size(), &update);
   }
-  // Entries up to `index` are in the inner log; all but the last `trailing` of them may go.
+  // Entries up to `index` are in the inner log; all but the last `trailing` of them may be dropped.
   int snapshot(Index index, unsigned trailing, skiff_update& update) {
     return skiff_engine_snapshot(engine_.get(), now(), index, trailing, &update);
   }

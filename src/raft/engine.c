@@ -126,7 +126,7 @@ static void copy_message(const struct raft_message* m, struct skiff_message* out
  * in that term before a restart, and standbys may hold entries that never reached its disk. It
  * would then write different entries with the same term and index. Every leadership therefore
  * starts a new term. */
-static void lead_anew(skiff_engine* e, struct raft_update* update, struct skiff_update* out) {
+static void start_leader_term(skiff_engine* e, struct raft_update* update, struct skiff_update* out) {
   ++e->raft.current_term;
   e->raft.voted_for = e->raft.id;
   out->hard_state = true;
@@ -140,7 +140,7 @@ static int step(skiff_engine* e, uint64_t now, struct raft_event* event, struct 
   if (now > e->now) e->now = now;
   event->time = e->now;
   event->capacity = UINT16_MAX;
-  const bool followed = e->raft.state != RAFT_CANDIDATE && e->raft.state != RAFT_LEADER;
+  const bool was_follower = e->raft.state != RAFT_CANDIDATE && e->raft.state != RAFT_LEADER;
   int rv = raft_step(&e->raft, event, &update);
   /* A failed step may have changed the term, so its update must still be persisted. */
   out->hard_state = (update.flags & (RAFT_UPDATE_CURRENT_TERM)) != 0 ||
@@ -148,7 +148,7 @@ static int step(skiff_engine* e, uint64_t now, struct raft_event* event, struct 
   out->state = (update.flags & (RAFT_UPDATE_STATE)) != 0;
   out->commit = (update.flags & (RAFT_UPDATE_COMMIT_INDEX)) != 0;
   if (rv != 0) return rv;
-  if (followed && e->raft.state == RAFT_LEADER) lead_anew(e, &update, out);
+  if (was_follower && e->raft.state == RAFT_LEADER) start_leader_term(e, &update, out);
   if ((update.flags & (RAFT_UPDATE_ENTRIES)) != 0) {
     out->first = update.entries.index;
     out->n_entries = update.entries.n;
@@ -215,7 +215,7 @@ static uint64_t matched(const skiff_engine* e, uint64_t id) {
 }
 
 /* Checks the conditions on an APPEND that the core would otherwise assert. */
-static bool append_makes_sense(const skiff_engine* e, const struct skiff_message* m) {
+static bool is_valid_append(const skiff_engine* e, const struct skiff_message* m) {
   if (e->raft.state == RAFT_LEADER && m->term <= e->raft.current_term) {
     /* The core rejects an older leader, but cannot handle a second leader in this term. */
     if (m->term == e->raft.current_term) return false;
@@ -238,7 +238,7 @@ static int check(const skiff_engine* e, const struct skiff_message* m) {
   if (m->peer == 0 || m->peer == r->id || m->term == 0 || m->address == NULL) return SKIFF_REFUSED;
   switch (m->type) {
     case SKIFF_APPEND:
-      return append_makes_sense(e, m) ? 0 : SKIFF_REFUSED;
+      return is_valid_append(e, m) ? 0 : SKIFF_REFUSED;
     case SKIFF_APPEND_RESULT:
       if (r->state == RAFT_LEADER && m->rejected > 0 && m->term == r->current_term) {
         const uint64_t last = m->index < m->rejected ? m->index : m->rejected - 1;
@@ -264,7 +264,7 @@ static int check(const skiff_engine* e, const struct skiff_message* m) {
   }
 }
 
-static int fill(skiff_engine* e, const struct skiff_message* m, struct raft_message* out) {
+static int to_raft_message(skiff_engine* e, const struct skiff_message* m, struct raft_message* out) {
   memset(out, 0, sizeof *out);
   out->type = (enum raft_message_type)m->type;
   out->server_id = m->peer;
@@ -324,7 +324,7 @@ static int fill(skiff_engine* e, const struct skiff_message* m, struct raft_mess
   }
 }
 
-static struct raft_server* own_place(skiff_engine* e) {
+static struct raft_server* own_server(skiff_engine* e) {
   struct raft_configuration* c = &e->raft.configuration;
   for (unsigned i = 0; i < c->n; ++i) {
     if (c->servers[i].id == e->raft.id) return &c->servers[i];
@@ -336,7 +336,7 @@ static struct raft_server* own_place(skiff_engine* e) {
  * the voter's own configuration). A standby may have been promoted by an entry that it has not
  * received yet, and its vote may be needed for the majority; the core would refuse to vote. */
 static int vote(skiff_engine* e, uint64_t now, struct raft_event* event, struct skiff_update* out) {
-  struct raft_server* own = own_place(e);
+  struct raft_server* own = own_server(e);
   const int role = own == NULL ? RAFT_VOTER : own->role;
   if (role != RAFT_VOTER) own->role = RAFT_VOTER;
   const int rv = step(e, now, event, out);
@@ -344,9 +344,9 @@ static int vote(skiff_engine* e, uint64_t now, struct raft_event* event, struct 
   /* The core replies to a pre-vote with the requested term, even when it refuses. A candidate with
    * a stale term would keep retrying, so it must be sent the newer term. */
   for (uint32_t i = 0; i < out->n_messages; ++i) {
-    struct skiff_message* answer = &out->messages[i];
-    if (answer->type != SKIFF_VOTE_RESULT || !answer->pre_vote || answer->granted) continue;
-    if (answer->term < e->raft.current_term) answer->term = e->raft.current_term;
+    struct skiff_message* response = &out->messages[i];
+    if (response->type != SKIFF_VOTE_RESULT || !response->pre_vote || response->granted) continue;
+    if (response->term < e->raft.current_term) response->term = e->raft.current_term;
   }
   return rv;
 }
@@ -355,7 +355,7 @@ static int vote(skiff_engine* e, uint64_t now, struct raft_event* event, struct 
  * their acknowledgement. The core would treat them as new, or report them as missing, and
  * replication would stall. Compacted entries are committed, so the leader of this or a later term
  * has the same ones, and the new part of the message begins after them. */
-static bool leave_out_forgotten(const skiff_engine* e, struct skiff_message* m) {
+static bool skip_compacted_entries(const skiff_engine* e, struct skiff_message* m) {
   const struct raft_trail* trail = &e->raft.trail;
   if (m->index > trail->offset || m->index >= trail->snapshot.index) return true;
   if (e->raft.snapshot.installing || m->term < e->raft.current_term) { /* it takes no entries */
@@ -375,17 +375,17 @@ static bool leave_out_forgotten(const skiff_engine* e, struct skiff_message* m) 
 
 int skiff_engine_receive(skiff_engine* e, uint64_t now, const struct skiff_message* received,
                          struct skiff_update* out) {
-  struct skiff_message whole = *received;
-  struct skiff_message* message = &whole;
+  struct skiff_message copy = *received;
+  struct skiff_message* message = &copy;
   memset(out, 0, sizeof *out);
   int rv = check(e, message);
   if (rv != 0) return rv;
-  if (message->type == SKIFF_APPEND && !leave_out_forgotten(e, message)) return SKIFF_REFUSED;
+  if (message->type == SKIFF_APPEND && !skip_compacted_entries(e, message)) return SKIFF_REFUSED;
   release_scratch(e);
   struct raft_event event;
   struct raft_message m;
   memset(&event, 0, sizeof event);
-  rv = fill(e, message, &m);
+  rv = to_raft_message(e, message, &m);
   if (rv != 0) return rv;
   event.type = RAFT_RECEIVE;
   event.receive.message = &m;
@@ -394,8 +394,8 @@ int skiff_engine_receive(skiff_engine* e, uint64_t now, const struct skiff_messa
   /* In a reply to the leader of an older term, the core leaves the log position uninitialized. That
    * memory must not be sent. */
   for (uint32_t i = 0; i < out->n_messages && message->term < e->raft.current_term; ++i) {
-    struct skiff_message* answer = &out->messages[i];
-    if (answer->type == SKIFF_APPEND_RESULT) answer->index = raft_last_index(&e->raft);
+    struct skiff_message* response = &out->messages[i];
+    if (response->type == SKIFF_APPEND_RESULT) response->index = raft_last_index(&e->raft);
   }
   return rv;
 }
@@ -467,20 +467,20 @@ int skiff_engine_timeout(skiff_engine* e, uint64_t now, struct skiff_update* out
   memset(&event, 0, sizeof event);
   release_scratch(e);
   event.type = RAFT_TIMEOUT;
-  const uint64_t heard = e->raft.election_timer_start;
+  const uint64_t timer_start = e->raft.election_timer_start;
   /* At every timeout, a leader stops pipelining to the followers that it has not heard since the
    * previous one, and their next entry then waits for a heartbeat. If the two timeouts are less
-   * than a heartbeat apart, they had no reason to speak, so the period before counts too. */
+   * than a heartbeat apart, no response was due, so the period before counts too. */
   const uint64_t heartbeat = e->raft.heartbeat_timeout;
-  const bool early = e->raft.state == RAFT_LEADER && now < heard + heartbeat && heard > heartbeat;
-  if (early) e->raft.election_timer_start = heard - heartbeat;
+  const bool early = e->raft.state == RAFT_LEADER && now < timer_start + heartbeat && timer_start > heartbeat;
+  if (early) e->raft.election_timer_start = timer_start - heartbeat;
   const int rv = step(e, now, &event, out);
-  if (early && e->raft.state == RAFT_LEADER) e->raft.election_timer_start = heard;
+  if (early && e->raft.state == RAFT_LEADER) e->raft.election_timer_start = timer_start;
   /* A standby starts no election when its timer expires; the timer only restarts. It must also
    * forget the leader, or it would keep refusing votes. */
-  const struct raft_server* own = own_place(e);
+  const struct raft_server* own = own_server(e);
   if (rv == 0 && e->raft.state == RAFT_FOLLOWER && own != NULL && own->role != RAFT_VOTER &&
-      e->raft.election_timer_start != heard) {
+      e->raft.election_timer_start != timer_start) {
     e->raft.follower_state.current_leader.id = 0;
   }
   return rv;

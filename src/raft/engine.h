@@ -23,9 +23,9 @@ enum {
   SKIFF_SNAPSHOT = 5,
   SKIFF_TIMEOUT_NOW = 6
 };
-/* What a step answers besides 0 and the library's own codes. */
+/* Step results that callers test for. Positive results are libraft error codes. */
 enum {
-  SKIFF_REFUSED = -1,  /* the message makes no sense here */
+  SKIFF_REFUSED = -1,  /* the input is invalid in the current state */
   SKIFF_LOST = -2,     /* the peer no longer has entries that it had acknowledged */
   SKIFF_CONFLICT = 11, /* RAFT_CANTCHANGE */
   SKIFF_NOT_LEADER = 7 /* RAFT_NOTLEADER */
@@ -65,8 +65,8 @@ struct skiff_update {
   bool commit;
   uint64_t first; /* entries to persist begin here; 0: none */
   uint32_t n_entries;
-  struct skiff_entry* entries; /* these two until the next step */
-  bool snapshot;               /* the one received is to be put in place */
+  struct skiff_entry* entries; /* this and `messages` are valid until the next step */
+  bool snapshot;               /* the received snapshot must be installed */
   uint32_t n_messages;
   struct skiff_message* messages;
 };
@@ -85,7 +85,7 @@ skiff_engine* skiff_engine_new(uint64_t id, const char* address, unsigned seed,
                                unsigned election_ms, unsigned heartbeat_ms);
 void skiff_engine_free(skiff_engine* e);
 
-/* Each is one step at `now` (milliseconds, never going back). */
+/* Each is one step at `now` (milliseconds, monotonic). */
 int skiff_engine_start(skiff_engine* e, uint64_t now, const struct skiff_start* start,
                        struct skiff_update* out);
 int skiff_engine_receive(skiff_engine* e, uint64_t now, const struct skiff_message* message,
@@ -94,7 +94,7 @@ int skiff_engine_persisted(skiff_engine* e, uint64_t now, uint64_t index, struct
 int skiff_engine_snapshot_persisted(skiff_engine* e, uint64_t now, struct skiff_update* out);
 int skiff_engine_servers_committed(skiff_engine* e, uint64_t now, uint64_t index,
                                    const void* servers, size_t size, struct skiff_update* out);
-/* Entries up to `index` are in a snapshot; all but the last `trailing` of them are forgotten. */
+/* Entries up to `index` are in a snapshot; all but the last `trailing` of them are dropped. */
 int skiff_engine_snapshot(skiff_engine* e, uint64_t now, uint64_t index, unsigned trailing,
                           struct skiff_update* out);
 int skiff_engine_timeout(skiff_engine* e, uint64_t now, struct skiff_update* out);
@@ -114,16 +114,16 @@ uint64_t skiff_engine_vote(const skiff_engine* e);
 uint64_t skiff_engine_commit(const skiff_engine* e);
 uint64_t skiff_engine_last(const skiff_engine* e);
 uint64_t skiff_engine_stored(const skiff_engine* e);
-uint64_t skiff_engine_first(const skiff_engine* e); /* of the entries it knows */
+uint64_t skiff_engine_first(const skiff_engine* e); /* first retained index */
 uint64_t skiff_engine_snapshot_index(const skiff_engine* e);
 uint64_t skiff_engine_leader(const skiff_engine* e);
 uint64_t skiff_engine_next_timeout(const skiff_engine* e);
 uint64_t skiff_engine_matched(const skiff_engine* e, uint64_t id); /* leader; else 0 */
 uint64_t skiff_engine_transferee(const skiff_engine* e);
-/* 0 never asked, 1 running, 2 given up, 3 done; -1: not leader or no such server */
+/* 0 not started, 1 running, 2 aborted, 3 done; -1: not leader or no such server */
 int skiff_engine_catch_up_state(const skiff_engine* e, uint64_t id);
 bool skiff_engine_change_pending(const skiff_engine* e);
-/* The configuration in force and the last one known to be committed, with where it stands. */
+/* The current configuration, the last committed one, and the log index of the latter. */
 unsigned skiff_engine_n_servers(const skiff_engine* e);
 void skiff_engine_server(const skiff_engine* e, unsigned i, uint64_t* id, const char** address,
                          int* role);

@@ -10,8 +10,8 @@
 namespace skiff::raft {
 
 struct Peer {
-  std::optional<TimePoint> last_contact;  // when it was last heard
-  int snapshots = 0;                      // sent since it last had everything
+  std::optional<TimePoint> last_contact;  // when its last frame arrived
+  int snapshots = 0;                      // sent since it last caught up
   int lost_entry_reports = 0;  // consecutive responses that contradict what it acknowledged
   std::string failure;
   std::optional<TimePoint> notified_non_member;  // when it was told that it is not a member

@@ -126,7 +126,7 @@ Task<void> RaftLogImpl::flush_when_due() {
   while (!transfers_.installing() && !damaged() && inner_.due()) {
     const auto flushed = co_await inner_.flush();
     if (flushed) continue;
-    check_for_damage(flushed.error());
+    mark_damaged_if_repairable(flushed.error());
     // Wait for disk space. The entries are retained meanwhile.
     co_await env_.clock->sleep_for(kInnerRetryDelay);
   }

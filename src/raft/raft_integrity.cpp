@@ -8,7 +8,7 @@
 namespace skiff::raft {
 namespace {
 
-// Open at a time, so that a lagging server's report still counts.
+// Several comparisons stay open, so that a lagging server's report still counts.
 constexpr std::size_t kMaxComparisons = 64;
 
 constexpr std::string_view kDisputeAdvice =
@@ -55,7 +55,7 @@ void RaftLogImpl::mark_damaged(const std::string& cause) {
 }
 
 // The only voter cannot be repaired, so it continues with the state that it has in memory.
-void RaftLogImpl::check_for_damage(const Error& error) {
+void RaftLogImpl::mark_damaged_if_repairable(const Error& error) {
   if (error.reason == store::kDamagedDatabase && core_.voters() > 1) mark_damaged(error.message);
 }
 
@@ -77,7 +77,7 @@ void RaftLogImpl::adopt_snapshot(IncomingSnapshot& snapshot) {
   apply_signal_.notify_all();
 }
 
-// Replaces only the state. The term, the vote and the entries stay, so no promise is broken.
+// Replaces only the state. The term, the vote and the entries stay, as Raft's safety requires.
 // Entries that the snapshot already contains are skipped by their revisions when they are applied.
 Task<void> RaftLogImpl::repair(std::shared_ptr<IncomingSnapshot> snapshot) {
   co_await replace_inner(snapshot);
@@ -169,7 +169,7 @@ void RaftLogImpl::receive_comparison(FrameType type, Id from, std::string_view p
     if (!leading() || !core_.find(from)) return;
     comparison_wanted_ = true;
     Peer& peer = peers_[from];
-    // The request may have crossed the verdict.
+    // The request may have been sent before the verdict arrived.
     if (peer.integrity == Integrity::verified && in.fixed(8) != peer.compared_nonce) {
       peer.integrity = Integrity::unverified;
     }

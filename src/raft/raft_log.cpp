@@ -14,8 +14,8 @@ using store::Revision;
 
 namespace {
 
-// Below this the core could not tell a snapshot from an entry: a server that has nothing is offered
-// entry 1 first, and must then find that there is none.
+// The index of a new cluster's snapshot. An empty server is offered entry 1 first, which must
+// already be compacted so that the core sends the snapshot instead.
 constexpr Index kFirstSnapshot = 2;
 
 bool is_empty_state(const Entries::Loaded& loaded) {

@@ -153,12 +153,12 @@ class RaftLogImpl final : public RaftLog {
   Task<Result<void>> add_as_leader(Server server);
   Task<Result<void>> promote_as_leader(Id id);
   Task<Result<void>> remove_as_leader(Id id);
-  Task<Result<void>> check_removal(Id id);
-  Task<Result<void>> check_majority(Servers servers);
+  Task<Result<void>> probe_majority_without(Id id);
+  Task<Result<void>> probe_majority(Servers servers);
   Task<Result<void>> submit_servers(Servers servers);
   Task<Result<void>> catch_up(Id id);
   Task<Result<void>> transfer_and_wait(Id to);
-  void check_addresses();
+  void update_addresses_when_due();
   Task<void> update_addresses();
   Servers with_current_addresses() const;
   void members_changed();
@@ -187,7 +187,7 @@ class RaftLogImpl final : public RaftLog {
   bool damaged() const { return integrity_ == Integrity::damaged; }
   void set_integrity(Integrity integrity, std::string problem);
   void mark_damaged(const std::string& cause);
-  void check_for_damage(const Error& error);
+  void mark_damaged_if_repairable(const Error& error);
   void state_loaded(Index index);
   void adopt_snapshot(IncomingSnapshot& snapshot);
   Task<void> repair(std::shared_ptr<IncomingSnapshot> snapshot);
@@ -222,7 +222,7 @@ class RaftLogImpl final : public RaftLog {
   InnerLog inner_;
   Requests requests_;
   SeenRequests seen_;
-  std::size_t responses_in_progress_ = 0;  // peer requests being handled
+  std::size_t requests_in_progress_ = 0;  // peer requests being handled
   LeadershipRounds rounds_;
   Transfers transfers_;
   Peers peers_;

@@ -49,7 +49,7 @@ Servers RaftLogImpl::with_current_addresses() const {
   return all;
 }
 
-void RaftLogImpl::check_addresses() {
+void RaftLogImpl::update_addresses_when_due() {
   constexpr Duration kInterval = 1s;
   const TimePoint now = env_.clock->now();
   if (now < next_address_check_ || changing_ || leader_role() != LeaderRole::leader) return;
@@ -91,7 +91,7 @@ Task<Result<void>> RaftLogImpl::remove(Id id) {
 Task<Result<void>> RaftLogImpl::change(ChangeType change_type, Server server) {
   if (leader_role() == LeaderRole::leader && change_type == ChangeType::remove &&
       server.id == options_.id && core_.voters() > 1) {
-    SKIFF_CO_CHECK(co_await check_removal(server.id));
+    SKIFF_CO_CHECK(co_await probe_majority_without(server.id));
     // Let the next leader perform the change.
     SKIFF_CO_CHECK(co_await transfer_and_wait(0));
   }
@@ -112,7 +112,7 @@ Task<Result<void>> RaftLogImpl::change(ChangeType change_type, Server server) {
 
 Task<void> RaftLogImpl::handle_change(FrameHeader header, std::uint64_t request,
                                       ChangeType change_type, Server server) {
-  ++responses_in_progress_;
+  ++requests_in_progress_;
   Result<void> outcome = write_rejection();
   if (co_await wait_until_writable()) {
     if (change_type == ChangeType::remove && server.id == options_.id) {
@@ -121,7 +121,7 @@ Task<void> RaftLogImpl::handle_change(FrameHeader header, std::uint64_t request,
       outcome = co_await change_as_leader(change_type, server);
     }
   }
-  --responses_in_progress_;
+  --requests_in_progress_;
   OpResults results;
   if (outcome) {
     results.emplace_back(store::Revision{0});
@@ -183,7 +183,7 @@ Task<Result<void>> RaftLogImpl::promote_as_leader(Id id) {
   Server* server = find_in(all, id);
   if (server == nullptr) co_return Error{Code::not_found, server_name(id) + " is not a member"};
   server->role = Role::voter;
-  SKIFF_CO_CHECK(co_await check_majority(all));
+  SKIFF_CO_CHECK(co_await probe_majority(all));
   co_return co_await submit_servers(std::move(all));
 }
 
@@ -221,7 +221,7 @@ Task<Result<void>> RaftLogImpl::remove_as_leader(Id id) {
                     "the last voter cannot be removed: promote another server first"};
   }
   if (id == options_.id) co_return Error{Code::conflict, "the leader cannot remove itself"};
-  if (server->role == Role::voter) SKIFF_CO_CHECK(co_await check_removal(id));
+  if (server->role == Role::voter) SKIFF_CO_CHECK(co_await probe_majority_without(id));
   log::info("raft", "removing server", {{"server", id}, {"address", server->address}});
   // Raft does not notify the removed server.
   const Server removed = *server;
@@ -235,16 +235,16 @@ Task<Result<void>> RaftLogImpl::remove_as_leader(Id id) {
   co_return outcome;
 }
 
-Task<Result<void>> RaftLogImpl::check_removal(Id id) {
+Task<Result<void>> RaftLogImpl::probe_majority_without(Id id) {
   Servers remaining = core_.servers();
   std::erase_if(remaining, [&](const Server& s) { return s.id == id; });
-  return check_majority(std::move(remaining));
+  return probe_majority(std::move(remaining));
 }
 
-// A configuration takes effect before it is committed, so one without a working majority cannot be
-// taken back. Recent contact would not prove enough: a server may have just failed, or be unable to
-// write.
-Task<Result<void>> RaftLogImpl::check_majority(Servers voters) {
+// Appends a barrier entry and waits until a majority of `voters` has stored it. A configuration
+// takes effect before it is committed, so one without a working majority cannot be reverted. Recent
+// contact would not prove enough: a server may have just failed, or be unable to write.
+Task<Result<void>> RaftLogImpl::probe_majority(Servers voters) {
   std::erase_if(voters, [](const Server& s) { return s.role != Role::voter; });
   Entry entry;
   entry.term = core_.term();

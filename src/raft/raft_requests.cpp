@@ -103,7 +103,7 @@ void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) 
   WireReader in(payload);
   const std::uint64_t number = in.fixed(8);
   if (!in.ok() || !seen_.insert(header.from, number)) return;
-  const bool busy = responses_in_progress_ >= options_.max_requests;
+  const bool busy = requests_in_progress_ >= options_.max_requests;
   const bool not_leader = leader_role() != LeaderRole::leader && !is_catching_up();
   const Error reason =
       busy ? Error{Code::too_many_requests, "the leader is busy; the request was not applied"}
@@ -142,7 +142,7 @@ void RaftLogImpl::receive_request(FrameHeader header, std::string_view payload) 
 
 Task<void> RaftLogImpl::handle_forward(FrameHeader header, std::uint64_t request,
                                        std::vector<Op> ops) {
-  ++responses_in_progress_;
+  ++requests_in_progress_;
   OpResults results;
   const std::size_t count = ops.size();
   if (listener_ != nullptr && co_await wait_until_writable()) {
@@ -150,16 +150,16 @@ Task<void> RaftLogImpl::handle_forward(FrameHeader header, std::uint64_t request
   } else {
     results.assign(count, write_rejection());
   }
-  --responses_in_progress_;
+  --requests_in_progress_;
   respond(FrameType::results, header.from, request, results);
 }
 
 Task<void> RaftLogImpl::handle_read(FrameHeader header, std::uint64_t request) {
-  ++responses_in_progress_;
+  ++requests_in_progress_;
   OpResults results;
   (void)co_await wait_until_writable();
   results.push_back(co_await confirm_leadership());
-  --responses_in_progress_;
+  --requests_in_progress_;
   respond(FrameType::revision, header.from, request, results);
 }
 

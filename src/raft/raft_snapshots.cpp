@@ -88,7 +88,7 @@ Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing outgoing, 
   for (bool more = true; more;) {
     auto page = co_await state->next(kRecordsPerRead);
     if (!page) {
-      check_for_damage(page.error());
+      mark_damaged_if_repairable(page.error());
       co_return page.error();
     }
     more = page->size() >= kRecordsPerRead;
@@ -127,7 +127,7 @@ Result<void> RaftLogImpl::check_state_read(const Digest& read, const Digest& exp
   if (digest_mismatches_ == 0) return {};
   const Error error = make_error(Code::internal, store::kDamagedDatabase,
                                  "the database does not contain what was written to it");
-  if (digest_mismatches_ > 1) check_for_damage(error);
+  if (digest_mismatches_ > 1) mark_damaged_if_repairable(error);
   return error;
 }
 

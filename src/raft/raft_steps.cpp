@@ -30,7 +30,7 @@ void RaftLogImpl::process_update(skiff_update& update, std::span<const Entry> in
   }
   if (update.n_entries > 0) process_entries(update, input_entries, input_first);
   if (update.snapshot) {
-    // The core has forgotten its entries already.
+    // The core has dropped its entries already.
     SKIFF_ASSERT(transfers_.installing(), "Raft requested a snapshot that was not received");
     truncate(entries_.first());
     disk_.drop_entries();
@@ -191,7 +191,7 @@ void RaftLogImpl::after_event() {
   if (published_.leader_role != before.leader_role && listener_ != nullptr && started_)
     listener_->leader_changed();
   if (changed) status_signal_.notify_all();
-  check_addresses();
+  update_addresses_when_due();
 }
 
 // --- Time.
@@ -250,7 +250,7 @@ void RaftLogImpl::tick() {
   after_event();
 }
 
-// --- The disk: one write at a time, of everything that waits.
+// --- Disk writes. One runs at a time and contains all queued requests.
 
 Task<void> RaftLogImpl::write_loop() {
   for (;;) {

@@ -60,7 +60,7 @@ Transfers::Outgoing Transfers::to(Id server) const {
 
 Transfers::Outgoing Transfers::begin(Id server, Index index) {
   Outgoing& transfer = outgoing_[server];
-  // One of an earlier leadership may not have ended yet.
+  // A transfer of an earlier term may not have ended yet.
   const bool begins = !transfer || transfer->stopped();
   if (begins) transfer = std::make_shared<OutgoingSnapshot>(executor_);
   transfer->set_min_index(index);

@@ -10,7 +10,7 @@
 
 namespace skiff::raft {
 
-// To one server. Chunks are kept until it has acknowledged them, in order.
+// A snapshot transfer to one server. Chunks are kept until it has acknowledged them, in order.
 class OutgoingSnapshot {
  public:
   explicit OutgoingSnapshot(Executor executor) : changed_(std::move(executor)) {}
@@ -29,7 +29,7 @@ class OutgoingSnapshot {
   // The number of responses, including those without progress.
   std::uint64_t ack_count() const { return ack_count_; }
   void acknowledge(std::uint64_t transfer, std::uint64_t chunks);
-  // Until more than `chunks` are acknowledged, or it is stopped.
+  // Waits until more than `chunks` are acknowledged, or the transfer is stopped.
   Task<Result<void>> wait_beyond(std::uint64_t chunks);
 
   // Aborts the transfer.
@@ -95,7 +95,7 @@ class Transfers {
   Outgoing begin(Id server, Index index);
   void end(Id server, const Outgoing& transfer);
   const std::map<Id, Outgoing>& outgoing() const { return outgoing_; }
-  // Bytes of the newest state that was sent, or so far.
+  // Bytes sent so far in the most recent transfer.
   std::size_t size() const { return size_; }
   void sent(std::uint64_t chunk, std::size_t bytes) { size_ = chunk == 0 ? bytes : size_ + bytes; }
 

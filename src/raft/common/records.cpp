@@ -111,7 +111,7 @@ Result<std::vector<Record>> decode_records(std::string_view bytes,
   if (bytes.empty()) return damaged("an entry of the log");
   if (bytes.front() == 1) return store::obsolete_format("a Raft log entry");
   if (std::ranges::count(kRecordsVersions, bytes.front()) == 0) {
-    // Another code would bring the advice for corrupt data, which is to replace it.
+    // With another code, the user would be advised to replace the data as corrupt.
     return Error{Code::method_not_allowed,
                  "an entry of the log was written by a newer skiff; install a newer skiff, because "
                  "a finalized upgrade is permanent"};

@@ -34,7 +34,8 @@ Error get_error(WireReader& in);
 // Uses the core's format, since the core reads it too. Decoding here is strict.
 std::string encode_servers(const Servers& servers);
 Result<Servers> decode_servers(std::string_view bytes);
-// Whether `address` can be one: an http or https URL without path, at most 255 bytes.
+// Whether `address` is a valid server address: an http or https URL without path, at most 255
+// bytes.
 bool is_address(std::string_view address);
 
 }  // namespace skiff::raft

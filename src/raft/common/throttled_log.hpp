@@ -30,7 +30,7 @@ class ThrottledLog {
 
  private:
   static constexpr Duration kInterval = std::chrono::seconds(10);
-  static constexpr std::size_t kMaxSources = 256;  // names come from outside
+  static constexpr std::size_t kMaxSources = 256;  // peers choose the source names
 
   const Clock& clock_;
   std::map<std::string, TimePoint> last_;

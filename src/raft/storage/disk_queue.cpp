@@ -13,7 +13,7 @@ void DiskQueue::loaded(HardState state, SnapshotMetadata snapshot) {
   snapshot_ = std::move(snapshot);
 }
 
-Entries::Batch& DiskQueue::pending_batch() {
+Entries::Batch& DiskQueue::add_request() {
   ++queued_count_;
   has_pending_ = true;
   request_signal_.notify_all();
@@ -25,12 +25,12 @@ std::uint64_t DiskQueue::put_state(const HardState& state) {
   SKIFF_ASSERT(state.term > state_.term || state_.vote == 0 || state.vote == state_.vote,
                "a second vote in one term");
   state_ = state;
-  pending_batch().state = state;
+  add_request().state = state;
   return queued_count_;
 }
 
 std::uint64_t DiskQueue::put_entries(Index first, std::span<const Entry> entries) {
-  Entries::Batch& batch = pending_batch();
+  Entries::Batch& batch = add_request();
   if (batch.first == 0 || first < batch.first) {
     batch.first = first;
     batch.entries.clear();
@@ -44,7 +44,7 @@ std::uint64_t DiskQueue::put_entries(Index first, std::span<const Entry> entries
 
 std::uint64_t DiskQueue::put_snapshot(SnapshotMetadata metadata, Index retain_from) {
   SKIFF_ASSERT(metadata.index >= snapshot_.index, "a snapshot older than the last one");
-  Entries::Batch& batch = pending_batch();
+  Entries::Batch& batch = add_request();
   snapshot_ = metadata;
   batch.snapshot = std::move(metadata);
   batch.retain_from = retain_from;
@@ -52,7 +52,7 @@ std::uint64_t DiskQueue::put_snapshot(SnapshotMetadata metadata, Index retain_fr
 }
 
 std::uint64_t DiskQueue::put_received_snapshot(SnapshotMetadata metadata) {
-  Entries::Batch& batch = pending_batch();
+  Entries::Batch& batch = add_request();
   snapshot_ = metadata;
   batch.restart = true;
   batch.committed = metadata.index;

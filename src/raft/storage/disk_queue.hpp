@@ -29,7 +29,7 @@ class DiskQueue {
   // --- Enqueueing. Each returns the number of its write.
 
   std::uint64_t put_state(const HardState& state);
-  // They replace those from `first` on.
+  // Replaces the entries from `first` on.
   std::uint64_t put_entries(Index first, std::span<const Entry> entries);
   // The inner log has everything up to `metadata` on disk: entries before `retain_from` are not
   // needed.
@@ -54,7 +54,7 @@ class DiskQueue {
   Task<void> wait_idle();
 
  private:
-  Entries::Batch& pending_batch();
+  Entries::Batch& add_request();
 
   HardState state_;
   SnapshotMetadata snapshot_;
@@ -75,9 +75,9 @@ class Outbox {
 
   // Frames sent from now on wait for this write.
   void hold_until(std::uint64_t write);
-  // In order. Dropped when too many wait because the disk is stuck: raft copes with loss.
+  // Preserves order. Drops the frame if a stalled disk holds too many; Raft tolerates loss.
   void send(const Server& to, std::string frame);
-  // Everything up to this write is on disk.
+  // Reports that everything up to this write is on disk.
   void written(std::uint64_t write);
   std::size_t waiting() const { return frames_.size(); }
 

@@ -13,7 +13,8 @@ namespace skiff::raft {
 // the log diverge.
 class EntryWindow {
  public:
-  // Begins anew; `first` is the index of the first entry, or of the next one when there are none.
+  // Replaces all entries; `first` is the index of the first entry, or of the next one when there
+  // are none.
   void reset(Index first, std::span<const Entry> entries = {});
 
   bool empty() const { return entries_.empty(); }
@@ -25,9 +26,9 @@ class EntryWindow {
   const Entry& at(Index index) const { return stored(index).entry; }
   Term term_of(Index index) const { return has(index) ? stored(index).entry.term : 0; }
 
-  void add(Index index, Entry entry);  // the next one
-  void truncate(Index from);           // `from` and all after it go
-  void discard_before(Index first);    // all before it go
+  void add(Index index, Entry entry);  // `index` must be last() + 1
+  void truncate(Index from);           // removes `from` and all later entries
+  void discard_before(Index first);    // removes all earlier entries
 
   // Caches the local store's records for an entry, to avoid decoding on apply. Null for other
   // servers' entries, or once taken.

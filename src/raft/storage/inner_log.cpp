@@ -48,7 +48,7 @@ void InnerBuffer::clear() {
 }
 
 std::vector<Record> without_superseded(std::vector<Record> all) {
-  // From the back: the version that is written takes the place of the one that is not.
+  // Iterates backwards. A retained version inherits `previous` from the version that is dropped.
   std::unordered_map<std::string_view, std::size_t> later;
   std::vector<bool> dropped(all.size(), false);
   for (std::size_t i = all.size(); i-- > 0;) {

@@ -43,8 +43,8 @@ std::vector<store::Record> without_superseded(std::vector<store::Record> records
 class InnerLog {
  public:
   struct Options {
-    std::size_t bytes = 0;  // of records that wait
-    Duration age{};         // of the oldest
+    std::size_t bytes = 0;  // buffered bytes at which a flush is due
+    Duration age{};         // the same for the age of the oldest record
   };
   // `written` is called after each write, which may have changed due() and full().
   InnerLog(Env env, std::unique_ptr<store::Log> log, Options options, ThrottledLog& throttled_log,

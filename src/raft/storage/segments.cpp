@@ -164,9 +164,9 @@ Result<std::string> Segments::read_file(const std::string& path) const {
   return out;
 }
 
-// Returns false if the newest file was created but never used. `previous_end` is this file's end
+// Returns false if the newest file was created but never used. `expected_end` is this file's end
 // offset according to the next file, or 0 for the newest.
-Result<bool> Segments::read_segment(Segment& segment, bool newest, std::size_t& previous_end,
+Result<bool> Segments::read_segment(Segment& segment, bool newest, std::size_t expected_end,
                                     Entries::Loaded& loaded) {
   const std::string name = path(segment.seq);
   const Error bad{Code::internal, name +
@@ -189,8 +189,6 @@ Result<bool> Segments::read_segment(Segment& segment, bool newest, std::size_t& 
     return bad;
   }
   std::size_t at = kFileHeader;
-  const std::size_t expected_end = previous_end;
-  previous_end = header->previous_end;
   while (expected_end == 0 || at < expected_end) {
     const auto payload = record_at(file, at, *header);
     if (!payload) break;
@@ -222,7 +220,7 @@ Result<Entries::Loaded> Segments::load() {
   }
   for (std::size_t i = 0; i < segments_.size(); ++i) {
     const bool newest = i + 1 == segments_.size();
-    std::size_t end = newest ? 0 : ends[i + 1];
+    const std::size_t end = newest ? 0 : ends[i + 1];
     SKIFF_TRY(const bool used, read_segment(segments_[i], newest, end, loaded));
     if (used) continue;
     const std::string name = path(segments_[i].seq);
@@ -377,7 +375,7 @@ void Segments::record_written(const Entries::Batch& batch) {
   }
 }
 
-// Oldest first, so that what remains has no gap. One is kept for the next file.
+// Oldest first, so that what remains has no gap. One file is kept as the spare.
 void Segments::drop_old() {
   while (segments_.size() > 1 && segments_.front().last_index < retain_from_) {
     const std::string old = path(segments_.front().seq);

@@ -45,7 +45,7 @@ class Segments {
   std::string path(std::uint64_t seq) const;
   Result<void> list();
   Result<std::string> read_file(const std::string& path) const;
-  Result<bool> read_segment(Segment& segment, bool newest, std::size_t& previous_end,
+  Result<bool> read_segment(Segment& segment, bool newest, std::size_t expected_end,
                             Entries::Loaded& loaded);
   Result<void> begin_segment(std::size_t min_bytes);
   Result<int> spare_file(std::size_t bytes);

@@ -34,7 +34,7 @@ struct Links {
   int drop_one_in = 0;
   bool twice = false;
   std::size_t sent = 0;
-  std::size_t large = 0;  // of those, no mere heartbeats
+  std::size_t large = 0;  // excluding heartbeats
 
   void isolate(Id id, const std::vector<Id>& all) {
     for (const Id other : all) {
@@ -79,12 +79,12 @@ class FakeNetwork final : public Network {
 struct Disk {
   Entries::Loaded entries;
   std::vector<Record> records;  // of the inner log, in order
-  store::Recovered floor;       // what a snapshot said
+  store::Recovered floor;       // from the last snapshot
   std::size_t synced = 0;       // of `records`
   bool full = false;
   bool database_full = false;
   Duration latency = 1ms;  // of a write of entries
-  Clock* slow = nullptr;   // by it, an append of the inner log takes a second, a replacement 20
+  Clock* slow = nullptr;   // if set, an append of the inner log takes a second, a replacement 20
   bool corrupt = false;    // replay of the inner log fails after its first record
   int replacements = 0;
   int set_aside = 0;
@@ -182,7 +182,7 @@ class FakeInner final : public store::Log {
   std::shared_ptr<Disk> disk_;
 };
 
-// --- A store that only remembers.
+// --- A listener that records what is delivered.
 
 class FakeListener final : public store::LogListener {
  public:
@@ -279,7 +279,7 @@ struct Cluster {
     for (auto& [id, node] : nodes) stop(id);
   }
 
-  // Runs `task` to its end, time going on meanwhile.
+  // Runs `task` to completion while virtual time advances.
   template <class T>
   T wait(Task<T> task, Duration limit = 60s) {
     std::optional<T> out;
@@ -345,7 +345,7 @@ struct Cluster {
     node.network.reset();
   }
 
-  // Nothing leaves it any more, not even to its disk.
+  // It sends no more frames and writes nothing to its disk.
   void crash(Id id) {
     Node& node = nodes[id];
     if (!node.log) return;

@@ -250,7 +250,7 @@ TEST_CASE_METHOD(Components, "a read waits for a round that began after it") {
   REQUIRE(rounds.begin(loop.clock.now(), {1}));
   const WaiterPtr late = rounds.wait_for_next();
   CHECK_FALSE(rounds.confirm(rounds.number() + 1, 2, 3));
-  CHECK_FALSE(rounds.confirm(rounds.number(), 1, 3));  // itself once more is no majority
+  CHECK_FALSE(rounds.confirm(rounds.number(), 1, 3));  // a repeated vote is no majority
   CHECK(rounds.confirm(rounds.number(), 2, 3));
   CHECK(early->done);
   CHECK_FALSE(late->done);

@@ -111,7 +111,7 @@ TEST_CASE("a partitioned leader does not serve reads", "[raft]") {
   c.make(3);
   REQUIRE(c.put(1, "a", "old").has_value());
   c.links.isolate(1, c.ids());
-  // It believes to lead for a while: reads wait for a majority all the same.
+  // It still considers itself the leader, but reads wait for a majority.
   REQUIRE(c.nodes[1].log->leader_role() == store::LeaderRole::leader);
   CHECK_FALSE(c.wait(c.nodes[1].log->barrier()).has_value());
   c.loop.run(3s);
@@ -125,7 +125,7 @@ TEST_CASE("a partitioned leader does not serve reads", "[raft]") {
   CHECK(c.leader() == now);
 }
 
-// The third of three is away, and little is kept for it.
+// Isolates the third of three servers, with few entries retained for it.
 void isolate_third_server(Cluster& c, std::size_t retain_bytes, std::size_t lagging_retain_bytes) {
   c.retain_bytes = retain_bytes;
   c.lagging_retain_bytes = lagging_retain_bytes;
@@ -188,7 +188,7 @@ TEST_CASE("a server catches up under write load", "[raft]") {
   c.nodes[3].disk->slow = &c.loop.clock;
   const int before = c.nodes[3].disk->replacements;
   REQUIRE(c.start(3, Start::join).has_value());
-  // A snapshot of 70 KB takes 20 s to be put in place; twice as much is written meanwhile.
+  // A snapshot of 70 KB takes 20 s to install; twice as much is written meanwhile.
   write(300);
   CHECK(c.nodes[1].log->status().entry_bytes > 50'000);
   write(1200);
@@ -237,7 +237,7 @@ TEST_CASE("a snapshot that installs slowly is not sent again", "[raft]") {
   SECTION("and the server goes on") {
     c.loop.run(30s);
     CHECK(c.nodes[3].disk->replacements == before + 1);
-    CHECK(c.links.large - carried < 25);  // it is asked how it goes
+    CHECK(c.links.large - carried < 25);  // the leader polls it
   }
   SECTION("until the server has started anew") {
     c.crash(3);
@@ -299,7 +299,7 @@ TEST_CASE("after a cluster reset, former members are rejected", "[raft]") {
   c.loop.run(5s);
   CHECK(c.nodes[3].log->status().servers.size() == 1);
   REQUIRE(c.put(3, "c", "3").has_value());
-  // Emptied, one may join again.
+  // A former member may rejoin with an empty disk.
   c.crash(1);
   c.nodes[1].disk = std::make_shared<Disk>();
   REQUIRE(c.start(1, Start::join).has_value());

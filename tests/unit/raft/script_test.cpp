@@ -193,7 +193,7 @@ std::string replayed(const std::filesystem::path& path) {
 
 }  // namespace
 
-TEST_CASE("scripted registry scenarios", "[raft][script]") {
+TEST_CASE("scripted Raft scenarios", "[raft][script]") {
   for (const auto& file : std::filesystem::directory_iterator(SKIFF_TESTDATA)) {
     if (file.path().extension() != ".txt") continue;
     DYNAMIC_SECTION(file.path().filename().string()) {
