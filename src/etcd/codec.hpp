@@ -32,7 +32,7 @@ class Keys {
   std::string_view store_key(std::string_view etcd_key) const {
     return etcd_key.substr(objects_.size());
   }
-  // Keys of etcd: those of `range`, and all that a watch should see.
+  // Ranges of etcd keys: that of the objects in `range`, and the one to watch.
   store::Range objects(const store::Range& range) const;
   store::Range watched() const { return {newest, objects({}).end}; }
 
@@ -53,7 +53,8 @@ class Codec {
   Codec(std::string prefix, std::shared_ptr<const store::Encryptor> encryptor)
       : keys(prefix), encryptor_(std::move(encryptor)) {}
 
-  // The envelope of an Op without its history: value, slot, attributes, author; encrypted.
+  // Returns an Op's envelope, encrypted if configured. The caller sets the write ID, time and
+  // revisions.
   Envelope envelope(const store::Op& op) const;
   // The record of an object's key. Errors name the key.
   Result<store::Record> record(const KeyValue& kv);
@@ -90,9 +91,9 @@ class RecordAssembler {
   Result<void> finish(Assembled& out);
 
   Codec& codec_;
-  Revision revision_ = 0;    // of the group
+  Revision revision_ = 0;    // of the transaction being assembled
   Revision finished_ = 0;    // everything up to here was delivered
-  std::size_t changes_ = 0;  // of objects in it
+  std::size_t changes_ = 0;  // object events in that transaction
   WatchEvent change_;        // the first of those
   bool has_newest_ = false;
   KeyValue newest_;

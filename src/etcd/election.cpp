@@ -40,9 +40,9 @@ class EtcdElection final : public Election {
   Task<void> close() override;
 
  private:
-  Task<Result<bool>> run_campaign();
+  Task<Result<bool>> try_acquire();
   Task<Result<Duration>> grant_lease();
-  Task<Result<void>> wait_for_vacancy(Revision after);
+  Task<Result<void>> wait_for_vacancy(Revision start);
   Task<Result<Duration>> renew(std::int64_t lease);
   Task<void> renew_while_leader();
   Task<void> hold_leadership();
@@ -73,7 +73,7 @@ Task<Result<void>> EtcdElection::campaign() {
     co_await tasks_.join();  // tasks of the previous term
     // Joining disables cancellation, but a campaign must remain cancellable.
     co_await asio::this_coro::reset_cancellation_state(asio::enable_terminal_cancellation());
-    auto won = co_await run_campaign();
+    auto won = co_await try_acquire();
     if (won && *won) {
       log::info("etcd", "elected leader", {{"name", candidate_}});
       tasks_.spawn("etcd lease", hold_leadership());
@@ -116,8 +116,8 @@ Task<Result<Duration>> EtcdElection::grant_lease() {
   co_return Duration(std::chrono::seconds(*granted_ttl));
 }
 
-// One attempt: a lease, and the key with it if it is free.
-Task<Result<bool>> EtcdElection::run_campaign() {
+// Obtains a lease and creates the leader key with it, if the key is absent. Returns true if it won.
+Task<Result<bool>> EtcdElection::try_acquire() {
   // Nobody can lead until that lease ends, and etcd extends all leases when it restarts.
   if (abandoned_lease_ != 0) {
     SKIFF_CO_CHECK(co_await revoke(abandoned_lease_));
@@ -165,8 +165,8 @@ Task<Result<bool>> EtcdElection::run_campaign() {
 
 // Returns when the leader's key is deleted, and periodically, so that the candidate renews its
 // standby lease.
-Task<Result<void>> EtcdElection::wait_for_vacancy(Revision after) {
-  const std::string body = watch_body(keys_.leader, keys_.leader + '\0', after);
+Task<Result<void>> EtcdElection::wait_for_vacancy(Revision start) {
+  const std::string body = watch_body(keys_.leader, keys_.leader + '\0', start);
   auto lines = co_await gateway_.open("/v3/watch", body);
   if (!lines) co_return lines.error();
   const TimePoint recheck_at = env_.clock->now() + options_.lease / 2;

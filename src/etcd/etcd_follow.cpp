@@ -9,7 +9,7 @@ namespace skiff::etcd {
 namespace {
 
 constexpr Duration kMaxBackoff = 5s;
-constexpr Duration kMinRetention = 250ms;
+constexpr Duration kMinCompactionInterval = 250ms;
 
 }  // namespace
 
@@ -149,7 +149,7 @@ Task<Error> EtcdLog::watch_once() {
     const Duration idle = awaiting_created
                               ? std::min(options_.health_interval, options_.request_timeout)
                               : options_.health_interval;
-    // A watch on a member that requests have left may be silent for good.
+    // After a failover, a watch on the previous member may never deliver again.
     auto reading =
         race_for((*lines)->next(idle), gateway_.wait_for_endpoint_change(watched_endpoint_));
     const auto read = co_await std::move(reading);
@@ -212,7 +212,7 @@ Task<Result<void>> EtcdLog::resync() {
   const store::Range all;
   auto listing = co_await list(all, 0, 0);
   if (!listing) co_return listing.error();
-  SKIFF_CO_CHECK(co_await find_compacted(listing->revision));
+  SKIFF_CO_CHECK(co_await refresh_compacted(listing->revision));
   Recovered at;
   at.revision = listing->revision;
   at.compacted = compacted_;
@@ -228,7 +228,7 @@ Task<Result<void>> EtcdLog::resync() {
 // first server to find a revision old enough compacts it.
 Task<void> EtcdLog::compaction_loop() {
   std::deque<std::pair<TimePoint, Revision>> seen;  // which revision was newest when
-  const Duration step = std::max<Duration>(options_.history / 8, kMinRetention);
+  const Duration step = std::max<Duration>(options_.history / 8, kMinCompactionInterval);
   for (;;) {
     if (seen.empty() || seen.back().second != next_revision_ - 1) {
       seen.emplace_back(env_.clock->now(), next_revision_ - 1);

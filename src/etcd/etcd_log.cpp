@@ -48,7 +48,7 @@ Task<Result<void>> EtcdLog::replace(Recovered, std::vector<store::Record>) {
 }
 
 Task<Result<EtcdLog::Recovered>> EtcdLog::replay(std::function<void(store::Record)> each) {
-  SKIFF_CO_CHECK(co_await check_format());
+  SKIFF_CO_CHECK(co_await claim_prefix());
   Listing listing;
   for (int tries = 0;; ++tries) {
     const store::Range all;
@@ -60,7 +60,7 @@ Task<Result<EtcdLog::Recovered>> EtcdLog::replay(std::function<void(store::Recor
     // Compacted while its pages were read.
     if (read.error().code != Code::expired || tries == 4) co_return read.error();
   }
-  SKIFF_CO_CHECK(co_await find_compacted(listing.revision));
+  SKIFF_CO_CHECK(co_await refresh_compacted(listing.revision));
   remember_newest(listing.records);
   for (store::Record& record : listing.records) each(std::move(record));
   next_revision_ = listing.revision + 1;

@@ -41,10 +41,10 @@ class EtcdLog final : public store::Log {
   };
   // `at` 0: the newest.
   Task<Result<Listing>> list(store::Range range, Revision at, std::size_t limit);
-  Task<Result<void>> check_format();
+  Task<Result<void>> claim_prefix();
   // Puts `value` if `key` is absent, and returns the stored value.
   Task<Result<std::string>> put_if_absent(std::string key, std::string value);
-  Task<Result<void>> find_compacted(Revision newest);
+  Task<Result<void>> refresh_compacted(Revision newest);
   Task<Result<bool>> readable(Revision at);
   Task<Error> as_expired(Error error);
   Task<Result<Revision>> newest_until(Revision until);
@@ -99,10 +99,12 @@ class EtcdLog final : public store::Log {
   Result<void> handle_watch_response(const WatchResponse& response, RecordAssembler& assembler);
   void set_online(bool online, const Error* error);
   void set_full(bool full);
-  Error offline_error() const;
-  Task<void> read_rounds();
   Task<void> compaction_loop();
   Task<Result<void>> compact_once(Revision target);
+
+  // --- etcd_log.cpp
+  Error offline_error() const;
+  Task<void> read_rounds();
 
   Env env_;
   const EtcdOptions options_;
@@ -132,8 +134,8 @@ class EtcdLog final : public store::Log {
 
   std::deque<JobPtr> queue_;
   std::vector<JobPtr> in_flight_;
-  std::size_t queued_jobs_ = 0;  // in queue_, in_flight_ and behind those
-  std::size_t queued_bytes_ = 0;
+  std::size_t pending_jobs_ = 0;  // in queue_, in_flight_ and behind those
+  std::size_t pending_bytes_ = 0;
   std::size_t workers_ = 0;
 
   struct Round {  // barriers that share a read

@@ -91,7 +91,7 @@ Task<Result<std::string>> EtcdLog::put_if_absent(std::string key, std::string va
 
 // The first server records the data format and cluster ID. Later servers write nothing unless both
 // match.
-Task<Result<void>> EtcdLog::check_format() {
+Task<Result<void>> EtcdLog::claim_prefix() {
   SKIFF_CO_CHECK(co_await check_prefix_is_own(&gateway_, options_.prefix));
   const std::string& name = codec_.keys.format;
   const std::string wanted = std::to_string(kFormat);
@@ -134,7 +134,7 @@ Task<Result<bool>> EtcdLog::readable(Revision at) {
 }
 
 // etcd does not report its compacted revision, so probe which revisions are readable.
-Task<Result<void>> EtcdLog::find_compacted(Revision newest) {
+Task<Result<void>> EtcdLog::refresh_compacted(Revision newest) {
   const RangeRequest request{codec_.keys.compaction};
   const auto marker = co_await gateway_.range(request);
   if (!marker) co_return marker.error();
@@ -162,7 +162,7 @@ Task<Result<void>> EtcdLog::find_compacted(Revision newest) {
 Task<Error> EtcdLog::as_expired(Error error) {
   if (error.code != Code::expired) co_return error;
   const auto newest = co_await probe();
-  if (newest) (void)co_await find_compacted(std::max(*newest, compacted_));
+  if (newest) (void)co_await refresh_compacted(std::max(*newest, compacted_));
   co_return Error{Code::expired, "etcd has compacted the revisions before " +
                                      std::to_string(compacted_) + " and cannot serve them"};
 }
@@ -261,7 +261,7 @@ Task<Result<std::vector<store::Record>>> EtcdLog::key_history(std::string key, R
   }
 }
 
-// Everything that happened after `after`, filtered: `newest` is among it and says where it ends.
+// Watches all keys after `after` and filters by `range`. Ends at the transaction `until`.
 Task<Result<std::vector<store::Record>>> EtcdLog::range_history(store::Range range, Revision after,
                                                                 Revision until, std::size_t limit) {
   const store::Range watched = codec_.keys.watched();

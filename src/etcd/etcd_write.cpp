@@ -15,7 +15,7 @@ using store::Op;
 
 std::string quoted(const Op& op) { return "\"" + op.key + "\""; }
 
-// The result of Op's contract.
+// Returns the error if the key's state violates the Op's precondition (store::Op::expect).
 std::optional<Error> rejection(const Op& op, bool exists, Revision modified) {
   const bool erase = op.type == Op::Type::erase;
   const bool wanted = op.expect ? *op.expect != 0 : erase;
@@ -46,7 +46,7 @@ Task<std::vector<Result<Revision>>> EtcdLog::forward(std::vector<Op> ops) {
   for (const Op& op : ops) bytes += cost(op);
   if (leader_role() == store::LeaderRole::none) {
     refused = offline_error();
-  } else if (queued_jobs_ + ops.size() > kMaxJobs || queued_bytes_ + bytes > kMaxBytes) {
+  } else if (pending_jobs_ + ops.size() > kMaxJobs || pending_bytes_ + bytes > kMaxBytes) {
     refused =
         Error{Code::too_many_requests, "etcd cannot keep up with the writes; try again later"};
   }
@@ -70,8 +70,8 @@ Task<std::vector<Result<Revision>>> EtcdLog::forward(std::vector<Op> ops) {
     before = job.get();
     jobs.push_back(std::move(job));
   }
-  queued_jobs_ += jobs.size();
-  queued_bytes_ += bytes;
+  pending_jobs_ += jobs.size();
+  pending_bytes_ += bytes;
   for (std::size_t i = queue_.size(); i > 0 && workers_ < options_.connections; --i) {
     ++workers_;
     tasks_.spawn("etcd writer", run_jobs());
@@ -99,8 +99,8 @@ Task<void> EtcdLog::run_jobs() {
 void EtcdLog::finish(const JobPtr& job, Result<Revision> result) {
   job->result = std::move(result);
   job->next.reset();
-  --queued_jobs_;
-  queued_bytes_ -= cost(job->op);
+  --pending_jobs_;
+  pending_bytes_ -= cost(job->op);
   if (--job->call->remaining == 0) job->call->done.notify_all();
 }
 

@@ -25,7 +25,7 @@ constexpr Duration kCheckTimeout = 1s;
 RpcError unreachable(const Error& error) {
   if (error.code == Code::too_large) return {error};
   const bool is_auth_error =
-      error.code == Code::unauthorized;  // a certificate: trying again is no use
+      error.code == Code::unauthorized;  // a certificate error is permanent
   return {Error{is_auth_error ? Code::unauthorized : Code::unavailable, error.message},
           !is_auth_error};
 }
@@ -159,8 +159,8 @@ Task<bool> Gateway::serves_reads(std::size_t endpoint) {
   co_return response && response->status < 500;
 }
 
-// Gives the endpoint up only for one that works, so that a slow etcd still completes requests.
-Task<void> Gateway::check_endpoint(std::size_t endpoint) {
+// Fails over only to an endpoint that works, so that a slow etcd still completes requests.
+Task<void> Gateway::fail_over_if_unhealthy(std::size_t endpoint) {
   const auto lock = co_await checking_.lock();
   const bool healthy = co_await serves_reads(endpoint);
   for (std::size_t i = 1; !healthy && i < failures_.size(); ++i) {
@@ -176,7 +176,7 @@ Task<void> Gateway::check_endpoint(std::size_t endpoint) {
 Task<void> Gateway::wait_for_failure(std::size_t endpoint) {
   for (const std::uint64_t before = failures_[endpoint]; failures_[endpoint] == before;) {
     co_await race(env_.clock->sleep_for(kSlowResponse), endpoint_changed_.wait());
-    if (failures_[endpoint] == before && !checking_.locked()) co_await check_endpoint(endpoint);
+    if (failures_[endpoint] == before && !checking_.locked()) co_await fail_over_if_unhealthy(endpoint);
   }
 }
 
@@ -304,7 +304,7 @@ Task<Result<api::Value>> Gateway::call_with_timeout(Duration limit, std::string 
     if (!result.rejection.transient || env_.clock->now() >= deadline) co_return error;
     if (current_endpoint_ == requested) next_endpoint();
     if (result.transport) {
-      // Every pooled connection may be dead: one more round than there are endpoints, on new ones.
+      // Every pooled connection may be dead, so try each endpoint again on a new connection.
       client_.close_idle();
       if (++transport_failures > options_.endpoints.size()) co_return error;
       continue;

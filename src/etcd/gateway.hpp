@@ -101,7 +101,7 @@ class Gateway {
   Task<Attempt> attempt_once(std::string path, std::string body, Duration limit);
   Task<Result<http::ClientResponse>> send(std::string path, std::string body, Duration limit);
   Task<void> wait_for_failure(std::size_t endpoint);
-  Task<void> check_endpoint(std::size_t endpoint);
+  Task<void> fail_over_if_unhealthy(std::size_t endpoint);
   Task<bool> serves_reads(std::size_t endpoint);
   void use(std::size_t endpoint);
   Task<Result<void>> authenticate();
@@ -115,7 +115,7 @@ class Gateway {
   http::Client client_;
   std::size_t current_endpoint_ = 0;
   Signal endpoint_changed_;
-  std::vector<std::uint64_t> failures_;  // by endpoint: how often check_endpoint() has given it up
+  std::vector<std::uint64_t> failures_;  // by endpoint: the number of failovers from it
   Mutex checking_;
   std::string token_;
   bool no_authentication_ = false;  // etcd has it switched off

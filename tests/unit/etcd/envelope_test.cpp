@@ -22,7 +22,7 @@ Envelope sample() {
   return e;
 }
 
-// Turns a value round; only for keys under /secret.
+// Reverses a value; only for keys under /secret.
 class Reverser final : public store::Encryptor {
  public:
   bool covers(std::string_view key) const override { return key.starts_with("/secret"); }

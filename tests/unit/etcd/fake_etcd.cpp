@@ -61,7 +61,7 @@ std::string FakeEtcd::value(const std::string& key) const {
   return found == entries_.end() ? "" : found->second.value;
 }
 
-// Null value: the key goes.
+// A null value deletes the key.
 void FakeEtcd::change(const std::string& key, const std::string* value, store::Revision at) {
   if (value == nullptr && entries_.erase(key) == 0) return;
   Event event{key, {}, value == nullptr};

@@ -357,7 +357,7 @@ TEST_CASE("the leader can be cancelled") {
     CHECK((*all)[0].metadata == "about");
     CHECK((*all)[0].is_leader);
     group.cancel();
-    co_await group.join();  // hears it although campaign() joined tasks of its own
+    co_await group.join();  // cancellable although campaign() joined tasks of its own
     co_await (*election)->close();
     CHECK_FALSE((*election)->is_leader());
   };
