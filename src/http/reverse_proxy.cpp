@@ -1,4 +1,4 @@
-// Header rules shared by the reverse proxies.
+// Header filtering and body streaming shared by the reverse proxies.
 #include "skiff/http/reverse_proxy.hpp"
 
 #include <algorithm>

@@ -32,7 +32,7 @@ struct Endpoint {
   std::vector<std::uint8_t> bytes;  // struct sockaddr_in or sockaddr_in6
   std::string text;
 };
-// IP addresses resolve immediately. Names use getaddrinfo, which blocks, so use env.blocking.
+// resolve() returns immediately if is_numeric(host). For names it blocks in getaddrinfo.
 bool is_numeric(const std::string& host);
 Result<std::vector<Endpoint>> resolve(const std::string& host, std::uint16_t port);
 

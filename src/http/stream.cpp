@@ -17,7 +17,7 @@ namespace {
 constexpr std::size_t kBatchBytes = 128 * 1024;     // plain bytes encrypted before they are sent
 constexpr std::size_t kMaxRecordBytes = 16 * 1024;  // the most one TLS record holds
 constexpr std::size_t kCopyThreshold = 4 * 1024;    // shorter pieces are joined into a record
-constexpr std::size_t kMaxChunks = 64;              // per sendmsg call
+constexpr std::size_t kMaxIovecs = 64;              // per sendmsg call
 
 // OpenSSL writes its records here; flush() sends them together.
 int sink_write(BIO* bio, const char* data, int size) {
@@ -321,8 +321,8 @@ IoStatus Stream::write_tls(Outgoing& out) {
 
 IoStatus Stream::write_plain(Outgoing& out) {
   for (out.front(); !out.done(); out.front()) {
-    std::array<iovec, kMaxChunks> vector;  // NOLINT: filled below
-    const std::size_t count = std::min(out.segments_left(), kMaxChunks);
+    std::array<iovec, kMaxIovecs> vector;  // NOLINT: filled below
+    const std::size_t count = std::min(out.segments_left(), kMaxIovecs);
     for (std::size_t i = 0; i < count; ++i) {
       const std::string_view piece = out.segment_ahead(i);
       vector[i] = {const_cast<char*>(piece.data()), piece.size()};  // NOLINT: sendmsg only reads

@@ -15,8 +15,8 @@
 
 namespace skiff::http {
 
-// Working memory shared by all streams of one server or client; they live on one loop, and nothing
-// in here outlives the function that filled it.
+// Working memory shared by the streams of one server or client that run on the same thread. Its
+// contents are invalid after a suspension.
 struct Scratch {
   std::vector<char> input = std::vector<char>(32 * 1024);
   std::string plain;   // small pieces joined into one TLS record

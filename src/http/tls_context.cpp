@@ -15,7 +15,7 @@
 namespace skiff::http {
 namespace {
 
-// The protocols of RFC 7301 that servers and clients here speak, the best first.
+// The protocols of RFC 7301 that servers and clients support, in order of preference.
 constexpr unsigned char kServerAlpn[] = "\x02h2\x08http/1.1";
 constexpr unsigned char kClientAlpn[] = "\x08http/1.1";
 constexpr long kSessionLifetime = 3600;  // seconds a session ticket is good for

@@ -88,7 +88,7 @@ bool offers_session(const ssl_st& ssl) noexcept;
 // After the handshake: both sides have chosen HTTP/2 (ALPN, RFC 7301).
 bool speaks_http2(const ssl_st& ssl) noexcept;
 
-// The newest entry of OpenSSL's error queue in words; empties the queue.
+// The newest entry of OpenSSL's error queue as text; empties the queue.
 std::string tls_error_text();
 
 }  // namespace skiff::http

@@ -9,7 +9,7 @@
 namespace skiff::http {
 namespace {
 
-// The level kube-apiserver uses: the wire gets several times shorter for little time.
+// The level kube-apiserver uses: good compression for little CPU time.
 constexpr int kGzipLevel = 1;
 constexpr std::size_t kMinGzipBytes = 128 * 1024;  // as kube-apiserver
 

@@ -1,5 +1,5 @@
 // HTTP/1.1 client over TLS or plain text, with a keep-alive connection pool. It does not follow
-// redirects or use proxies.
+// redirects, and uses a proxy only after allow_proxy() (proxy.hpp).
 #pragma once
 
 #include <cstdint>

@@ -79,17 +79,18 @@ class Handler {
   // Called for each request on an anonymous connection once its header is complete. The result
   // selects memory limits and grants no access. `header.connection` is null.
   virtual Authentication authenticate(const Request& /*header*/) { return Authentication::unknown; }
-  // Names who pays for the memory of an authenticated connection. When memory is short, tenants
-  // that hold much of it are refused and evicted first. Called like authenticate(), until it
-  // returns a name. A connection with a client certificate belongs to its common name instead.
+  // Returns the tenant that is charged for the memory of an authenticated connection. When memory
+  // is short, tenants that hold much of it are refused and evicted first. Called like
+  // authenticate(), until it returns a name. A connection with a client certificate belongs to its
+  // common name instead.
   virtual std::string tenant(const Request& /*header*/) { return ""; }
 };
 
 // Limits the estimated memory of anonymous connections: `bytes` for requests and unsent responses,
 // and a share of the process's memory for the TLS and HTTP/2 state that every connection has. Over
 // the limit, the connections that have held the most memory for the longest time without progress
-// are closed, and requests get 429 until that memory has been released. Servers on the same loop
-// may share one.
+// are closed, and requests get 429 until that memory has been released. Several servers may share
+// one.
 class MemoryBudget;
 std::shared_ptr<MemoryBudget> make_memory_budget(std::size_t bytes);
 

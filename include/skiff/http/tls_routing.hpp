@@ -1,6 +1,6 @@
 // Routes the connections of a TLS server by their SNI name (RFC 6066 section 3), before the
-// handshake, so that one port can carry HTTPS and other protocols. Use only on the event loop; a
-// ThreadedServer does not support it.
+// handshake, so that one port can carry HTTPS and other protocols. Use only on the event loop;
+// connection threads do not support it.
 #pragma once
 
 #include <functional>

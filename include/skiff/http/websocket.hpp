@@ -43,7 +43,7 @@ class WebSocket {
   Task<Result<Piece>> read_some(std::span<char> into);
   // Writes one message.
   Task<Result<void>> write(Buffers message, bool text = false);
-  // Sends a close frame and waits briefly for the client's.
+  // Sends a close frame and waits briefly for the peer's.
   Task<void> close();
   // Closes the connection without a closing handshake; pending reads and writes fail.
   void abort() noexcept;

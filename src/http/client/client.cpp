@@ -97,7 +97,7 @@ void Pool::use_tls(std::shared_ptr<const TlsContext> created) {
   ++generation;
 }
 
-// Reading the system's CAs takes a while: away from the loop, and only for the first HTTPS request.
+// Reading the system's CAs is slow, so it runs off the event loop, at the first HTTPS request.
 Task<Result<void>> Pool::make_tls() {
   auto work = [settings = options.tls] { return TlsContext::for_client(settings); };
   auto created = co_await env.blocking->run(std::move(work));

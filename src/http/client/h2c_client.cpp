@@ -31,7 +31,7 @@ struct StreamState {
   Headers trailers;
   std::size_t header_bytes = 0;
   bool headers_sent = false;
-  bool finished = false;  // `unsent` is the last of it
+  bool finished = false;  // `unsent` ends the request body
   bool responded = false;
   bool header_only = false;
   bool complete = false;  // the whole response has arrived
@@ -67,7 +67,7 @@ class H2cConnection {
   }
 
   void set_tls(SslPtr session) { stream_.set_tls(std::move(session)); }
-  // Until it breaks or has not been used for a while.
+  // Runs until the connection fails or is idle.
   Task<void> run();
   void close();
 

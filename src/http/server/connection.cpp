@@ -241,19 +241,19 @@ Task<void> Connection::linger() {
   disarm();
 }
 
-bool handler_succeeded(const std::exception_ptr& error) {
-  if (!error) return true;
+bool log_if_failed(const std::exception_ptr& error) {
+  if (!error) return false;
   std::string what;
   try {
     std::rethrow_exception(error);
   } catch (const boost::system::system_error& e) {
-    if (e.code() == asio::error::operation_aborted) return true;
+    if (e.code() == asio::error::operation_aborted) return false;
     what = e.what();
   } catch (const std::exception& e) {
     what = e.what();
   }
   log::error("http", "a handler failed", {{"error", what}});
-  return false;
+  return true;
 }
 
 }  // namespace skiff::http

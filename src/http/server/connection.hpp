@@ -83,10 +83,10 @@ class Connection {
 
   MemoryCharge stream_charge_{memory};
   TimePoint deadline_ = TimePoint::max();
-  std::unique_ptr<Protocol> protocol_;  // null until the handshake is over
+  std::unique_ptr<Protocol> protocol_;  // null until the handshake is complete
 };
 
-// Logs a handler's failure and returns false. Cancellation is not a failure.
-bool handler_succeeded(const std::exception_ptr& error);
+// Logs a handler's exception and returns true, unless there is none or it is a cancellation.
+bool log_if_failed(const std::exception_ptr& error);
 
 }  // namespace skiff::http

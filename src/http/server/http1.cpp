@@ -166,7 +166,7 @@ Task<bool> Http1::exchange() {
     error = std::current_exception();
   }
   handler_charge_.set(0);
-  if (!handler_succeeded(error)) aborted_ = true;
+  if (log_if_failed(error)) aborted_ = true;
   const auto state = co_await asio::this_coro::cancellation_state;
   // Once cancelled, a task can await nothing more.
   const bool canceled = state.cancelled() != asio::cancellation_type::none;

@@ -77,7 +77,7 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   int minor_version_ = 1;
   bool keep_alive_ = true;
   bool accepts_gzip_ = false;
-  bool body_follows_ = false;  // the handler reads it, or leaves it
+  bool body_follows_ = false;  // the request body is still arriving
   bool continue_sent_ = false;
   bool chunked_ = false;
   bool aborted_ = false;

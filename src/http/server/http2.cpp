@@ -187,9 +187,9 @@ Task<void> Http2::serve() {
     const IoResult read = co_await connection_.stream.read_some(input);
     if (read.status == IoStatus::interrupted) continue;  // the connection may be finished
     if (read.status != IoStatus::ok) drop_connection();
-    if (!lost_) co_await receive(input.first(read.bytes));
+    if (!dropped_) co_await receive(input.first(read.bytes));
   }
-  if (!lost_ && !connection_.core.stopping) co_await connection_.linger();
+  if (!dropped_ && !connection_.core.stopping) co_await connection_.linger();
   drop_connection();
   remove_closed();
   while (!exchanges_.empty()) {
@@ -202,7 +202,7 @@ Task<void> Http2::receive(std::span<const char> bytes) {
   ssize_t consumed = 0;
   std::string rest;
   MemoryCharge rest_charge(connection_.memory);
-  while (!lost_) {
+  while (!dropped_) {
     in_nghttp2_ = true;
     consumed = nghttp2_session_mem_recv(
         session_, reinterpret_cast<const std::uint8_t*>(bytes.data()), bytes.size());
@@ -285,7 +285,7 @@ IoStatus Http2::send_some() {
 
 void Http2::send() {
   update_charge();
-  if (in_nghttp2_ || writing_ || lost_) return;  // the active caller drains the output
+  if (in_nghttp2_ || writing_ || dropped_) return;  // the active caller drains the output
   const IoStatus status = send_some();
   if (status == IoStatus::would_block) {
     writing_ = true;
@@ -298,7 +298,7 @@ void Http2::send() {
 
 Task<void> Http2::write_rest() {
   IoStatus status = IoStatus::would_block;
-  while (status == IoStatus::would_block && !lost_) {
+  while (status == IoStatus::would_block && !dropped_) {
     co_await connection_.stream.writable();
     status = send_some();
   }
@@ -310,7 +310,7 @@ Task<void> Http2::write_rest() {
 // --- closing -------------------------------------------------------------------------------------
 
 bool Http2::is_finished() const noexcept {
-  if (lost_) return true;
+  if (dropped_) return true;
   if (canceled_) return handlers_ == 0;
   return !writing_ && nghttp2_session_want_read(session_) == 0 &&
          nghttp2_session_want_write(session_) == 0;
@@ -331,7 +331,7 @@ void Http2::remove_closed() {
 }
 
 void Http2::drop_connection() {
-  if (std::exchange(lost_, true)) return;
+  if (std::exchange(dropped_, true)) return;
   connection_.stream.shutdown_write();
   connection_.stream.close();
   for (const auto& [stream, x] : exchanges_) x->closed();

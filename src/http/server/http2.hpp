@@ -45,7 +45,7 @@ class Http2 final : public Protocol {
   void exchange_ended();
   // Sends GOAWAY: no new requests are accepted, and the client learns which to retry.
   void go_away();
-  // Marks the connection as lost.
+  // Closes the socket and all streams.
   void drop_connection();
   Signal& progress() noexcept { return progress_; }  // a body made progress
 
@@ -81,7 +81,7 @@ class Http2 final : public Protocol {
   TimePoint overhead_frames_at_{};
   bool in_nghttp2_ = false;  // inside nghttp2, which must not be re-entered to send
   bool writing_ = false;     // write_rest() runs
-  bool lost_ = false;
+  bool dropped_ = false;
   bool canceled_ = false;
 };
 

@@ -101,7 +101,7 @@ Http2Exchange::BodyData Http2Exchange::body_received(std::string_view bytes) {
     http2_.progress().notify_all();
     return BodyData::buffered;
   }
-  if (!incoming_) return BodyData::consumed;  // refused: the rest of it is of no interest
+  if (!incoming_) return BodyData::consumed;  // rejected, so the rest is discarded
   incoming_->add_body(bytes);
   if (!authentication_) {
     charge_request();
@@ -179,7 +179,7 @@ Task<void> Http2Exchange::run() {
   } catch (...) {
     error = std::current_exception();
   }
-  if (!handler_succeeded(error)) aborted_ = true;
+  if (log_if_failed(error)) aborted_ = true;
   if (mode_ == ResponseMode::none || (mode_ == ResponseMode::buffered && aborted_)) {
     mode_ = ResponseMode::buffered;
     response_ = http2_.connection().core.rejection({500, "the handler sent no response"});

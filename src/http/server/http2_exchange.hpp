@@ -53,7 +53,7 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
     bool last = false;
   };
   Read read_body(std::span<std::uint8_t> into);
-  bool send_trailers();  // after the last of them; false: there are none
+  bool send_trailers();  // after the body; false: there are none
 
   // The response is sent, and the request still arriving.
   void responded_early();
@@ -108,7 +108,7 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
   bool handling_ = false;
   bool streams_request_body_ = false;
   bool request_ended_ = false;
-  bool body_complete_ = false;  // body_ holds the last of it
+  bool body_complete_ = false;  // body_ ends the response
   bool waiting_ = false;        // the handler waits until body_ is sent
   bool aborted_ = false;
   bool awaits_disconnect_ = false;  // by abandoned()

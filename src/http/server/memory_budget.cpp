@@ -70,7 +70,7 @@ void MemoryBudget::enforce(TimePoint now) {
         [&] { return charged(open_) <= target; });
 }
 
-void MemoryBudget::evict_idle(TimePoint now) {
+void MemoryBudget::shed_connections(TimePoint now) {
   const std::lock_guard lock(budgets_mutex);
   const std::size_t target = open_.total() / 8 * 7;
   evict(now, true, Duration::zero(), [&] { return open_.total() <= target; });

@@ -40,8 +40,8 @@ class MemoryBudget {
 
   bool nearly_full() const;
   std::size_t connections() const noexcept;
-  // Closes an eighth of the connections by size, to make room for new ones.
-  void evict_idle(TimePoint now);
+  // Closes connections in eviction order until an eighth of their memory is released.
+  void shed_connections(TimePoint now);
 
  private:
   friend class MemoryAccount;

@@ -90,7 +90,7 @@ class RemoteHandler::ConnectionSide {
     const auto done = [this, &slot, report, canceled](std::exception_ptr error, Result<T> result) {
       slot.busy = false;
       if (returned_) changed_.cancel();
-      if (!handler_succeeded(error)) exchange.abort();
+      if (log_if_failed(error)) exchange.abort();
       report(error ? Result<T>(canceled()) : std::move(result));
     };
     asio::co_spawn(remote_.thread_, std::move(operation),
@@ -299,7 +299,7 @@ Task<ClientIdentity> RemoteHandler::identify(Request header, Connection* connect
     try {
       identity = identify_client(handler_, *request, authenticated);
     } catch (...) {
-      handler_succeeded(std::current_exception());
+      log_if_failed(std::current_exception());
     }
     to_thread_.send([query, identity = std::move(identity)] {
       query->identity = identity;
@@ -337,7 +337,7 @@ void RemoteHandler::spawn_handler(const std::shared_ptr<Call>& call) noexcept {
     if (!call->group) call->group = std::make_unique<TaskGroup>(loop_.executor);
     call->group->spawn("http request", run_handler(call));
   } catch (...) {
-    handler_succeeded(std::current_exception());
+    log_if_failed(std::current_exception());
     finish(call, std::nullopt, true);
   }
 }
@@ -353,7 +353,7 @@ Task<void> RemoteHandler::run_handler(std::shared_ptr<Call> call) {
   } catch (...) {
     error = std::current_exception();
   }
-  failed = !handler_succeeded(error);
+  failed = log_if_failed(error);
 }
 
 void RemoteHandler::finish(const std::shared_ptr<Call>& call, std::optional<Response> response,

@@ -81,7 +81,7 @@ void ServerLoop::adopt(UniqueFd socket) {
   }
   peak_connections_ = std::max(peak_connections_, connections.size());
   added->begin();
-  if (options.budget->connections() > kMaxAnonymous) options.budget->evict_idle(env.clock->now());
+  if (options.budget->connections() > kMaxAnonymous) options.budget->shed_connections(env.clock->now());
 }
 
 bool ServerLoop::accept_some() {
@@ -93,7 +93,7 @@ bool ServerLoop::accept_some() {
     } else if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM) {
       log::warn("http", "failed to accept connections; raise the open file limit",
                 {{"server", options.name}, {"error", errno_error(errno, "accept")}});
-      options.budget->evict_idle(env.clock->now());
+      options.budget->shed_connections(env.clock->now());
       return false;
     } else if (errno != EINTR && errno != ECONNABORTED) {
       break;

@@ -51,8 +51,8 @@ struct ServerCore {
   std::vector<Connection*> ended;
   Signal connection_closed;
 
-  // The earliest deadline of any connection, as far as the sweeper knows. One task watches over all
-  // of them: a timer per connection would be set and reset with every request.
+  // The earliest deadline of any connection, or earlier. One task enforces all deadlines, because a
+  // timer per connection would be set and reset with every request.
   TimePoint next_deadline = TimePoint::max();
   Signal earlier_deadline;
   Signal slot_free;

@@ -28,7 +28,7 @@ class ServerLoop : public ServerCore {
 
  private:
   Task<void> accept_all();
-  // Takes what waits in the backlog; false when the process is out of descriptors.
+  // Accepts a batch of connections. Returns false if descriptors or memory have run out.
   bool accept_some();
   void assign(UniqueFd socket);
   void adopt(UniqueFd socket);
@@ -42,7 +42,7 @@ class ServerLoop : public ServerCore {
   std::vector<ServerLoop*> peers_;
   std::atomic<std::size_t> load_ = 0;
   int accepted_ = 0;                  // since the last check for kAcceptThrottle
-  std::size_t peak_connections_ = 0;  // the most connections since memory was last given back
+  std::size_t peak_connections_ = 0;  // the most connections since the heap was last trimmed
 };
 
 }  // namespace skiff::http

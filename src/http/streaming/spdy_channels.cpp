@@ -89,7 +89,7 @@ class SpdyChannels final : public SpdyClient {
     std::optional<Event> event;
     if (frame.type == FrameType::go_away) co_return disconnected_error();
     if (frame.type == FrameType::ping) {
-      // Numbers of the server's own pings are even; it sends none.
+      // This side starts no pings, so every ping is the peer's and is echoed.
       const Result<void> sent = co_await send(Encoder::ping(frame.stream), std::string());
       if (!sent) co_return sent.error();
       co_return event;

@@ -182,7 +182,7 @@ Result<std::optional<Frame>> Decoder::control(std::uint16_t type, std::uint8_t f
       fixed = 8;
       break;
     default:
-      return std::optional<Frame>();  // settings and windows are of no concern here
+      return std::optional<Frame>();  // SETTINGS and WINDOW_UPDATE are ignored
   }
   if (body.size() < fixed) return malformed("it is too short");
   const bool is_ping = frame.type == FrameType::ping;
@@ -223,7 +223,7 @@ Result<std::optional<Frame>> Decoder::next(std::string_view& input) {
 
 Encoder::Encoder() : stream_(std::make_unique<z_stream_s>()) {
   const std::string& dictionary_text = dictionary();
-  // Headers are few and short here: the smallest window and little memory do.
+  // Headers are few and short here: a small window and memory level suffice.
   const int started =
       deflateInit2(stream_.get(), Z_BEST_SPEED, Z_DEFLATED, 11, 1, Z_DEFAULT_STRATEGY);
   SKIFF_ENSURE(started == Z_OK, "failed to initialize zlib");

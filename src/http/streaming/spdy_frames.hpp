@@ -25,8 +25,7 @@ enum class FrameType : std::uint16_t {
   window_update = 9,
 };
 
-// RST_STREAM status codes.
-constexpr std::uint32_t kProtocolError = 1;
+// An RST_STREAM status code.
 constexpr std::uint32_t kCancel = 5;
 
 struct Frame {
@@ -35,10 +34,10 @@ struct Frame {
   bool last = false;         // the FIN flag
   std::uint32_t status = 0;  // of rst_stream and go_away
   Headers headers;           // of syn_stream, syn_reply and headers
-  std::string_view data;     // of a data frame: the part of it that has come
+  std::string_view data;     // of a data frame: the part received so far
 };
 
-// Frees its zlib stream.
+// Decompresses the header blocks of one connection.
 class Inflater {
  public:
   Inflater();

@@ -1,4 +1,4 @@
-// Server-side WebSocket (RFC 6455).
+// WebSocket (RFC 6455), server and client.
 #include "skiff/http/websocket.hpp"
 #include "skiff/base/text.hpp"
 

@@ -208,7 +208,7 @@ TEST_CASE("an upgraded connection is passed to the handler with its buffered dat
     co_await client.read_all();
     CHECK(client.ended());
 
-    // A server that stops takes the connection back.
+    // Stopping the server closes the connection.
     RawClient other(loop.env, server.port());
     co_await other.send("POST /upgrade HTTP/1.1\r\nHost: h\r\n\r\n");
     co_await other.read(12);

@@ -41,7 +41,7 @@ struct Handshake {
 };
 
 // Makes one request on a new connection, with the client's clock `ahead` of the real one.
-Task<Handshake> shake_hands(Env env, const TlsContext* context, std::uint16_t port,
+Task<Handshake> request_over_tls(Env env, const TlsContext* context, std::uint16_t port,
                             Duration ahead = 0s, const char* groups = nullptr) {
   Scratch scratch;
   Stream stream(env.executor, *start_connect(resolve("127.0.0.1", port)->front()), scratch);
@@ -237,7 +237,7 @@ TEST_CASE("the certificate is replaced while the server runs") {
     REQUIRE(client.set_tls(both).has_value());
     auto response = co_await client.request(get(url_of(server, "/hello", true)));
     CHECK(response.has_value());
-    CHECK(handler.watches == 1);  // connections that stand do not notice
+    CHECK(handler.watches == 1);  // open connections are unaffected
 
     TlsServerOptions broken = fresh;
     broken.identity.key_pem = make_leaf(ca.stranger, named("third")).key_pem;
@@ -351,27 +351,27 @@ TEST_CASE("sessions are resumed only while their verification still holds") {
   const auto known = client_context(ca, ca.trusted), unknown = client_context(ca, ca.stranger);
   auto body = [&]() -> Task<void> {
     for (int i = 0; i < 4; ++i) {
-      const Handshake good = co_await shake_hands(loop.env, known.get(), server.port());
+      const Handshake good = co_await request_over_tls(loop.env, known.get(), server.port());
       CHECK(good.resumed == (i > 0));
       CHECK(good.response.ends_with("node TLSv1.3"));
-      const Handshake bad = co_await shake_hands(loop.env, unknown.get(), server.port());
+      const Handshake bad = co_await request_over_tls(loop.env, unknown.get(), server.port());
       CHECK(!bad.resumed);
       CHECK(bad.response.starts_with("HTTP/1.1 401"));
     }
-    Handshake later = co_await shake_hands(loop.env, known.get(), server.port(), 61min);
+    Handshake later = co_await request_over_tls(loop.env, known.get(), server.port(), 61min);
     CHECK(!later.resumed);
 
     // The server's certificate expires after 23 hours.
-    later = co_await shake_hands(loop.env, known.get(), server.port(), 22h + 50min);
+    later = co_await request_over_tls(loop.env, known.get(), server.port(), 22h + 50min);
     CHECK(later.response.ends_with("node TLSv1.3"));
-    later = co_await shake_hands(loop.env, known.get(), server.port(), 23h + 10min);
+    later = co_await request_over_tls(loop.env, known.get(), server.port(), 23h + 10min);
     CHECK(later.response.ends_with("certificate has expired"));
 
     // A ticket does not outlast the server's trust in the client's CA.
-    co_await shake_hands(loop.env, known.get(), server.port());
+    co_await request_over_tls(loop.env, known.get(), server.port());
     options.tls->client_ca_pem = ca.stranger.certificate_pem;
     CHECK(server.set_tls(*options.tls).has_value());
-    later = co_await shake_hands(loop.env, known.get(), server.port());
+    later = co_await request_over_tls(loop.env, known.get(), server.port());
     CHECK(later.response.starts_with("HTTP/1.1 401"));
     co_await server.stop(0s);
   };
@@ -419,7 +419,7 @@ TEST_CASE("the server uses P-384 only if the client does not support X25519") {
     for (const Row& row : rows) {
       const auto context = client_context(ca, ca.trusted);
       const Handshake h =
-          co_await shake_hands(loop.env, context.get(), server.port(), 0s, row.first);
+          co_await request_over_tls(loop.env, context.get(), server.port(), 0s, row.first);
       CHECK(h.group == row.second);
     }
     co_await server.stop(0s);

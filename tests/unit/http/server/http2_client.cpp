@@ -124,7 +124,7 @@ std::int32_t Http2Client::send_request(std::string_view method, std::string_view
   return stream;
 }
 
-std::int32_t Http2Client::query_halfway(std::string_view path) {
+std::int32_t Http2Client::send_header_only(std::string_view path) {
   nghttp2_data_provider provider{};
   provider.source.fd = 1;
   provider.read_callback = Callbacks::body;

@@ -29,19 +29,19 @@ class Http2Client {
   std::int32_t send_request(std::string_view method, std::string_view path, std::string body,
                             const Headers& headers);
   // Announces a body and never sends it.
-  std::int32_t query_halfway(std::string_view path);
+  std::int32_t send_header_only(std::string_view path);
   void reset(std::int32_t stream);
   void consume(std::int32_t stream);  // consumes the body received so far
   Reply& answer(std::int32_t stream) { return answers_[stream]; }
   nghttp2_session* session() noexcept { return session_; }
 
-  // Talks until `condition` holds; false when it does not within 15 seconds, or the server has
-  // closed.
+  // Exchanges frames until `condition` holds; false when it does not within 15 seconds, or the
+  // server has closed.
   Task<bool> until(std::function<bool()> condition);
   Task<bool> until_ended(std::int32_t stream) {
     return until([this, stream] { return answer(stream).ended; });
   }
-  // Bytes past nghttp2.
+  // Sends bytes that bypass nghttp2.
   Task<void> send_raw(std::string bytes);
   bool ended() const noexcept { return ended_; }             // the server closed
   bool told_to_go() const noexcept { return goaway_ >= 0; }  // by a GOAWAY

@@ -17,7 +17,7 @@ ServerOptions tls_options() {
   return options;
 }
 
-// A server, a client connected to it by HTTP/2, and what they do.
+// Runs a test with a server and a connected HTTP/2 client.
 void with_server(ServerOptions options, bool manual_flow_control,
                  std::function<Task<void>(Loop&, TestHandler&, TestServer&, Http2Client&)> body) {
   Loop loop;
@@ -187,7 +187,7 @@ TEST_CASE("HTTP/2 requests that are too large or too slow are refused") {
                 CHECK(c.answer(body).status == 413);
                 CHECK(c.answer(body).body == "Request entity too large: limit exceeded\n");
                 CHECK(c.answer(header).status == 431);
-                const auto slow = c.query_halfway("/echo");
+                const auto slow = c.send_header_only("/echo");
                 CHECK(co_await c.until_ended(slow));
                 CHECK(c.answer(slow).status == 408);
                 CHECK(handler.handled == 0);

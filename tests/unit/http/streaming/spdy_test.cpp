@@ -77,7 +77,7 @@ TEST_CASE("broken SPDY frames are refused") {
   CHECK(refused(std::string("\x80\x02\0\1\0\0\0\0", 8)));             // version 2
   CHECK(refused(std::string("\x80\x03\0\1\0\xff\xff\xff", 8)));       // too long
   CHECK(refused(std::string("\x80\x03\0\1\0\0\0\2xx", 10)));          // too short
-  CHECK(refused(std::string("\x80\x03\0\2\0\0\0\6\0\0\0\1xx", 14)));  // not packed by zlib
+  CHECK(refused(std::string("\x80\x03\0\2\0\0\0\6\0\0\0\1xx", 14)));  // not compressed
   CHECK(!refused(std::string("\x80\x03\0\4\0\0\0\0", 8)));            // settings are left out
 }
 
