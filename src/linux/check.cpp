@@ -52,7 +52,7 @@ Finding check_user_namespaces() {
                  "above 0 and kernel.unprivileged_userns_clone to 1 where it exists");
 }
 
-// In `directory`, in a mount namespace that ends with the child.
+// Mounts and writes to an overlay in `directory`, in a new mount namespace. Call in a child.
 int try_overlay(const char* directory, const char* options) {
   if (::unshare(CLONE_NEWNS) != 0) return errno;
   if (::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0) return errno;
@@ -115,9 +115,7 @@ Finding check_cgroups() {
   for (const char* c : {"cpu", "memory", "pids"}) {
     if (!layout->has(c)) missing += std::string(missing.empty() ? "" : ", ") + c;
   }
-  bool v1 = std::any_of(layout->hierarchies.begin(), layout->hierarchies.end(),
-                        [](const auto& h) { return !h.unified; });
-  f.detail = layout->unified() ? "version 2" : (v1 ? "version 1" : "hybrid");
+  f.detail = layout->unified() ? "version 2" : "version 1";
   f.ok = missing.empty();
   if (!f.ok) {
     f.detail += ", without " + missing;
@@ -140,7 +138,7 @@ Finding check_cgroups() {
 
 Finding check_seccomp() {
   int error = run_in_child([] {
-    // An empty filter: allow everything.
+    // A filter that allows everything.
     sock_filter allow = BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW);
     sock_fprog program{1, &allow};
     if (::prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0) return errno;

@@ -40,22 +40,22 @@ int remount_with(System& system, const char* path, unsigned long flags) {
 
 // Attaches the tree in the current, disposable mount namespace, changes it there and copies it.
 int change_and_copy(System& system, UniqueFd& tree, const MountAttributes& attributes) {
-  constexpr const char* kPlace = "/proc/tree";
+  constexpr const char* kMountPoint = "/proc/tree";
   const int directory = system.is_directory(tree.get());
   int r = directory;
   if (r >= 0) r = system.mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr);
   if (r >= 0) r = system.mount("tmpfs", "/proc", "tmpfs", 0, nullptr);
   if (r < 0) return r;
-  r = directory ? system.make_directory(kPlace, 0700)
-                : system.make_node(AT_FDCWD, kPlace, S_IFREG | 0600, 0);
-  if (r >= 0) r = system.move_mount(tree.get(), "", AT_FDCWD, kPlace, MOVE_MOUNT_F_EMPTY_PATH);
+  r = directory ? system.make_directory(kMountPoint, 0700)
+                : system.make_node(AT_FDCWD, kMountPoint, S_IFREG | 0600, 0);
+  if (r >= 0) r = system.move_mount(tree.get(), "", AT_FDCWD, kMountPoint, MOVE_MOUNT_F_EMPTY_PATH);
   if (const auto flag = propagation_flag(attributes); r >= 0 && flag != 0) {
-    r = system.mount(nullptr, kPlace, nullptr, MS_REC | flag, nullptr);
+    r = system.mount(nullptr, kMountPoint, nullptr, MS_REC | flag, nullptr);
   }
   if (const auto flags = restriction_flags(attributes); r >= 0 && flags != 0) {
-    r = remount_with(system, kPlace, flags);
+    r = remount_with(system, kMountPoint, flags);
   }
-  if (r >= 0) r = system.open_tree(AT_FDCWD, kPlace, OPEN_TREE_CLONE | AT_RECURSIVE);
+  if (r >= 0) r = system.open_tree(AT_FDCWD, kMountPoint, OPEN_TREE_CLONE | AT_RECURSIVE);
   if (r < 0) return r;
   tree.reset(r);
   return 0;

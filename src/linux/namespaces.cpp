@@ -1,4 +1,4 @@
-// Linux namespace helpers.
+// Namespace pins, and parsers for mountinfo and uid_map.
 #include <fcntl.h>
 #include <linux/magic.h>
 #include <sched.h>

@@ -1,4 +1,4 @@
-// Process helpers.
+// Signal names, and spawning skiff's binary or an embedded program.
 #include <fcntl.h>
 #include <linux/mount.h>
 #include <signal.h>

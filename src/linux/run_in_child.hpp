@@ -7,9 +7,8 @@
 
 namespace skiff::sys {
 
-// Runs `attempt` in a forked child, which may change its namespaces and limits freely; 0 or an
-// errno. Everything in the child is plain system calls: other threads may hold the allocator's
-// lock.
+// Runs `attempt` in a forked child, which may change its namespaces and limits freely. Returns 0 or
+// an errno. The child must not take locks that another thread may hold.
 template <class F>
 int run_in_child(F attempt) {
   pid_t pid = ::fork();

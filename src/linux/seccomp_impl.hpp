@@ -6,7 +6,7 @@
 
 namespace skiff::sys {
 
-// `native` is libseccomp's token for the machine, SCMP_ARCH_AARCH64 for one.
+// `native` is libseccomp's token for the machine, such as SCMP_ARCH_AARCH64.
 SeccompProfile default_profile_on(std::uint32_t native, CapabilitySet capabilities);
 Result<SeccompProgram> compile_seccomp_on(std::uint32_t native, const SeccompProfile& profile);
 

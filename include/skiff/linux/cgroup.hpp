@@ -4,8 +4,9 @@
 // hierarchy that carries a controller skiff uses. On hybrid machines a controller mounted as v1
 // wins when v2 does not offer it.
 //
-// Threading: any thread; calls touch only kernel files and take tens of microseconds. Calls for the
-// same cgroup must not overlap. Source: Documentation/admin-guide/cgroup-v1/, cgroup-v2.rst.
+// Threading: any thread; calls take tens of microseconds, but kill() and remove() wait for
+// processes to exit. Calls for the same cgroup must not overlap. Source:
+// Documentation/admin-guide/cgroup-v1/, cgroup-v2.rst.
 #pragma once
 
 #include <cstdint>

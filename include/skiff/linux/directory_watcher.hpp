@@ -14,8 +14,8 @@ class DirectoryWatcher {
  public:
   explicit DirectoryWatcher(Env env);
 
-  // Adds directories to the watched set. Returns false if the system is out of inotify watches; the
-  // caller should then poll.
+  // Adds directories to the watched set. Returns false if one cannot be watched (it is missing, or
+  // an inotify limit is reached); the caller should then poll.
   bool watch(const std::vector<std::string>& directories);
   // Returns at the first change since the last call (true), or after `timeout` (false).
   Task<bool> changed(std::optional<Duration> timeout);

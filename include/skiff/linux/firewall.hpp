@@ -13,8 +13,8 @@
 
 namespace skiff::firewall {
 
-// Marks packets to be masqueraded, between the dnat and the postrouting hook; the bit upstream
-// uses, so that other software that knows it to be taken stays clear of it.
+// Marks packets to be masqueraded, between the dnat and the postrouting hook; it is kube-proxy's
+// bit, which other software already avoids.
 inline constexpr std::uint32_t kMasqueradeMark = 0x4000;
 
 struct PodTraffic {

@@ -1,11 +1,10 @@
-// Netlink without a library: addresses, a message builder, a socket interface, and the three
-// protocols skiff uses: rtnetlink (links, addresses, routes), nf_tables (nftables.hpp) and
-// conntrack.
+// Netlink without a library: addresses, a message builder, a socket interface, rtnetlink (links,
+// addresses, routes) and conntrack. See also nftables.hpp and wireguard.hpp.
 //
-// Threading: every call but RouteMonitor' is synchronous. The kernel handles a netlink request
-// inside sendmsg(), so most calls cost microseconds, but creating or deleting links waits for RCU
-// grace periods (tens of milliseconds) and big nftables batches are slow: callers on the event loop
-// must use env.blocking. A socket is used by one thread at a time.
+// Threading: every call but RouteMonitor::next() is synchronous. The kernel handles a netlink
+// request inside sendmsg(), so most calls cost microseconds, but creating or deleting links waits
+// for RCU grace periods (tens of milliseconds) and big nftables batches are slow: callers on the
+// event loop must use env.blocking. A socket is used by one thread at a time.
 //
 // Errors: ENOENT/ENODEV/ESRCH -> not_found, EEXIST -> already_exists, EPERM/EACCES -> forbidden,
 // EBUSY -> conflict, EOPNOTSUPP/EPROTONOSUPPORT/EAFNOSUPPORT -> unavailable (the kernel lacks it),
@@ -64,7 +63,7 @@ struct Prefix {
 // Builds netlink messages: headers, attributes and nests, each padded to four bytes.
 class Writer {
  public:
-  // Starts a message; end_message() closes it. Sequence numbers count up from `first_sequence`.
+  // Sequence numbers count up from `first_sequence`.
   explicit Writer(std::uint32_t first_sequence = 1) noexcept : next_sequence_(first_sequence) {}
 
   void begin_message(std::uint16_t type, std::uint16_t flags);
@@ -122,7 +121,7 @@ struct Reply {
 
 // The reply that completes a request.
 enum class Until : std::uint8_t {
-  ack,   // the kernel's acknowledgement of the last message (sent with NLM_F_ACK)
+  ack,   // the kernel's acknowledgement of a single message (sent with NLM_F_ACK)
   done,  // the end of a dump
   sent,  // for batches: all replies are queued once the request is sent
 };
@@ -223,7 +222,7 @@ class Route {
   // Lets a bridge port send frames back where they came from (a pod reaching itself).
   Result<void> set_hairpin(int port, bool on);
 
-  // add_address() and add_route() succeed if an identical entry exists.
+  // add_address() and add_route() succeed if the address, or a route to that destination, exists.
   Result<std::vector<LinkAddress>> addresses();     // IPv4 and IPv6
   Result<std::vector<Prefix>> addresses(int link);  // those of one link
   Result<void> add_address(int link, const Prefix& address);
@@ -239,8 +238,8 @@ class Route {
   std::unique_ptr<Socket> socket_;
 };
 
-// Reports any address or route change in the network namespace it was opened in. Use only on the
-// event loop.
+// Reports any link, address or route change in the network namespace it was opened in. Use only on
+// the event loop.
 class RouteMonitor {
  public:
   static Result<std::unique_ptr<RouteMonitor>> open(Executor executor);

@@ -31,7 +31,7 @@ using RulesPtr = std::shared_ptr<const std::vector<Rule>>;
 // By IntervalSet::name(). A set never changes: other content has another name.
 using IntervalSets = std::map<std::string, std::shared_ptr<const IntervalSet>>;
 
-// The entries that one owner (a Service port) needs. Owners may share entries.
+// The entries that one owner (such as a Service port) needs. Owners may share entries.
 struct Items {
   std::map<std::string, RulesPtr> chains;  // owners that share a chain agree on its rules
   std::map<Slot, ElementValue> elements;

@@ -190,7 +190,7 @@ Result<void> commit(netlink::Socket& socket, Batch batch, std::size_t* bytes = n
 // transactions. In a user namespace, that buffer is limited to net.core.wmem_max.
 Result<void> commit_in_parts(netlink::Socket& socket, Batch batch, std::size_t* bytes = nullptr);
 
-// Checks that the kernel supports all the expressions above and that this process may use
+// Checks that the kernel supports the expressions that Services need and that this process may use
 // nf_tables, with a small transaction that is undone. The error gives the cause and a remedy.
 Result<void> probe(netlink::Socket& socket);
 

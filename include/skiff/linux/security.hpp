@@ -53,7 +53,7 @@ struct SeccompProfile {
 // that bypass container isolation. Some calls depend on the capabilities the process has.
 SeccompProfile default_seccomp_profile(CapabilitySet capabilities);
 
-// The BPF program (struct sock_filter, 8 bytes each). Calls that this kernel's libseccomp does not
+// The BPF program (struct sock_filter, 8 bytes each). Calls that libseccomp does not
 // know are left out, as engines do. Equal profiles share one program.
 using SeccompProgram = std::shared_ptr<const std::vector<std::uint64_t>>;
 Result<SeccompProgram> compile_seccomp(const SeccompProfile& profile);

@@ -1,5 +1,5 @@
-// Every process-side system call skiff makes goes through this interface, so that tests can fake
-// the kernel. Calls return 0 (or a descriptor, pid or count) or a negative errno and do not throw:
+// System calls for cgroups and container setup, behind an interface so that tests can fake the
+// kernel. Calls return 0 (or a descriptor, pid or count) or a negative errno and do not throw:
 // they run between fork and exec. Names and arguments are the kernel's own (section 2 of the
 // manual). All descriptors are opened close-on-exec.
 //
@@ -26,7 +26,7 @@ class System {
  public:
   virtual ~System() = default;
 
-  // Files. read() fills `out` with at most `max` bytes; write_file opens an existing file
+  // Files. read_file() fills `out` with at most `max` bytes; write_file opens an existing file
   // (write-only, no create, no truncation) and writes it in one call, as kernel files want.
   virtual int read_file(const char* path, std::string& out, std::size_t max = 1 << 20) = 0;
   virtual int write_file(const char* path, std::string_view data) = 0;
@@ -68,7 +68,8 @@ class System {
   // Brings `lo` up in the calling thread's network namespace.
   virtual int loopback_up() = 0;
   // fork with namespaces: clone3(2) without sharing memory. `cgroup_fd` >= 0 is CLONE_INTO_CGROUP;
-  // `pidfd` receives a descriptor. Returns 0 in the child. Single-threaded callers only.
+  // `pidfd` receives a descriptor. Returns 0 in the child. If the caller has threads, the child may
+  // only make system calls.
   virtual pid_t fork_into(std::uint64_t flags, int cgroup_fd, int* pidfd) = 0;
   virtual int pidfd_open(pid_t pid) = 0;
   virtual int pidfd_signal(int pidfd, int signal) = 0;

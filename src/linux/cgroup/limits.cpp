@@ -1,4 +1,4 @@
-// cgroup resource limits.
+// cgroup resource limits, device rules and statistics.
 #include <fcntl.h>
 #include <linux/bpf.h>
 #include <sys/resource.h>

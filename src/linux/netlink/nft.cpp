@@ -40,7 +40,7 @@ void write_comment(Writer& w, std::uint16_t type, std::string_view comment) {
   w.attribute(type, ByteView(data));
 }
 
-// nft(8)'s type numbers (not the kernel's concern), six bits each in a concatenation.
+// nft(8)'s type numbers (opaque to the kernel), six bits each in a concatenation.
 std::uint32_t type_number(Part part) {
   switch (part) {
     case Part::ipv4:
@@ -315,8 +315,8 @@ std::string_view verb(std::uint16_t type) {
   }
 }
 
-// "adding a rule to skiff-proxy svc-..." for the message with this number. Names of tables are
-// attribute 1 everywhere; what they hold is 3 for a chain, 2 for everything else.
+// "adding a rule to skiff-proxy svc-..." for the message with this number. Attribute 1 is always
+// the table's name. The object's name is attribute 3 for a chain, and 2 otherwise.
 std::string describe(ByteView batch, std::uint32_t sequence) {
   while (batch.size() >= sizeof(nlmsghdr)) {
     nlmsghdr h{};

@@ -17,7 +17,7 @@
 namespace skiff::netlink {
 namespace {
 
-constexpr std::uint8_t kOperUp = 6;  // IF_OPER_UP of linux/if.h, which does not go with net/if.h
+constexpr std::uint8_t kOperUp = 6;  // IF_OPER_UP of linux/if.h, which conflicts with net/if.h
 
 template <class T>
 T read(ByteView data) {

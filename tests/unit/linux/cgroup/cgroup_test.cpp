@@ -225,7 +225,7 @@ TEST_CASE("cgroup v2 limits") {
   V2 v;
   CgroupsImpl cgroups(v.system, v.layout, "/skiff");
   REQUIRE(cgroups.create("pods/a").has_value());
-  // Handed down on each level above the group, not in it.
+  // Controllers are enabled on each level above the group, not in it.
   CHECK(v.system.files["/cg/cgroup.subtree_control"] == "+cpu +memory +pids");
   CHECK(v.system.files["/cg/skiff/cgroup.subtree_control"] == "+cpu +memory +pids");
   CHECK(v.system.files["/cg/skiff/pods/cgroup.subtree_control"] == "+cpu +memory +pids");

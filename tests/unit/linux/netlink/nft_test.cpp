@@ -31,9 +31,9 @@ std::vector<Parsed> parse(const Bytes& datagram) {
   return out;
 }
 
-class Refusing final : public netlink::Socket {
+class RejectingSocket final : public netlink::Socket {
  public:
-  explicit Refusing(std::uint32_t sequence) : sequence_(sequence) {}
+  explicit RejectingSocket(std::uint32_t sequence) : sequence_(sequence) {}
   Result<netlink::Reply> exchange(ByteView, netlink::Until until) override {
     CHECK(until == netlink::Until::sent);
     return netlink::Reply{{}, {{sequence_, ENOENT, ""}}};
@@ -120,7 +120,7 @@ TEST_CASE("a rejected batch names the failed operation") {
     batch.add_chain("web");
     batch.add_rule("web", Rule().counter());
     batch.delete_elements("services", std::vector<Element>{{.key = {1, 2, 3, 4}}});
-    Refusing socket(c.sequence);
+    RejectingSocket socket(c.sequence);
     const auto result = commit(socket, std::move(batch));
     REQUIRE_FALSE(result.has_value());
     CHECK(result.error().code == Code::not_found);
