@@ -32,7 +32,7 @@ std::uint64_t part_size(std::uint64_t size) {
 
 struct Page {
   std::vector<Object> objects;
-  std::string next;  // "": that was the last
+  std::string next;  // continuation token; "" on the last page
 };
 
 Result<Page> parse_page(const std::string& body, const std::string& prefix) {
@@ -113,8 +113,8 @@ Task<bool> Bucket::wait_before_retry(int attempt) {
   if (attempt + 1 >= kAttempts) co_return false;
   const Duration pause = kRetryBackoff.after(attempt + 1);
   // Add jitter, so that servers do not retry at the same time.
-  const auto more = static_cast<std::uint64_t>(pause.count() / 2);
-  co_await env_.clock->sleep_for(pause + Duration(env_.random->below(more)));
+  const auto max_jitter = static_cast<std::uint64_t>(pause.count() / 2);
+  co_await env_.clock->sleep_for(pause + Duration(env_.random->below(max_jitter)));
   co_return true;
 }
 
@@ -123,14 +123,13 @@ Task<Result<http::ClientResponse>> Bucket::perform(Call call) {
   for (int attempt = 0;; ++attempt) {
     Call copy = call;
     SKIFF_CO_TRY(http::ClientRequest request, co_await prepare(std::move(copy)));
-    const std::string url = request.url;
     Result<http::ClientResponse> response = co_await client_.request(std::move(request));
     if (response && response->status / 100 == 2) co_return response;
     if (is_transient(response)) {
       const bool again = co_await wait_before_retry(attempt);
       if (again) continue;
     }
-    if (response) co_return rejection(response->status, response->body, object_url.to_string());
+    if (response) co_return error_from_response(response->status, response->body, object_url.to_string());
     Error error = annotate(response.error(), object_url.to_string());
     if (error.code == Code::unauthorized) error.message += " (see --s3-endpoint-ca)";
     co_return error;
@@ -175,7 +174,7 @@ struct Part {
   std::string hash;
 };
 
-// Away from the loop: reading and hashing takes a few hundredths of a second.
+// Runs off the event loop, because reading and hashing take tens of milliseconds.
 Task<Result<Part>> read_part(Env env, std::string file, std::uint64_t from, std::uint64_t size) {
   const std::function<Result<Part>()> read = [file, from, size]() -> Result<Part> {
     File in;
@@ -229,7 +228,7 @@ Task<Result<void>> Bucket::put_parts(std::string key, std::string file, std::uin
         done && required_element(done->body, "CompleteMultipartUploadResult/ETag");
     if (completed) co_return Result<void>();
     const std::string what = ObjectUrl{name_, key}.to_string();
-    error = done ? rejection(500, done->body, what) : done.error();
+    error = done ? error_from_response(500, done->body, what) : done.error();
   } else {
     error = list.error();
   }
@@ -301,7 +300,7 @@ Task<Result<bool>> Bucket::receive(std::string key, std::string file, std::uint6
     http::ClientResponse response;
     response.status = status;
     if (is_transient(response)) co_return false;
-    co_return rejection(status, body ? *body : "", ObjectUrl{name_, key}.to_string());
+    co_return error_from_response(status, body ? *body : "", ObjectUrl{name_, key}.to_string());
   }
   const std::string desired_range = "bytes " + std::to_string(*received) + "-";
   if (status == 200) *received = 0;  // the server ignored the Range header

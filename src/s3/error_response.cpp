@@ -49,7 +49,7 @@ bool is_transient(const Result<http::ClientResponse>& response) {
                    response->status) != std::end(kRetryableStatuses);
 }
 
-Error rejection(int status, const std::string& body, const std::string& what) {
+Error error_from_response(int status, const std::string& body, const std::string& what) {
   std::string code;
   std::string message;
   std::string region;

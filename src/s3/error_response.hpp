@@ -11,7 +11,7 @@ namespace skiff::s3 {
 bool is_transient(const Result<http::ClientResponse>& response);
 
 // The error of a response that is not 2xx, in one line with what to do about it. `what` names the
-// object or the bucket; the server's own words are shortened, without control characters.
-Error rejection(int status, const std::string& body, const std::string& what);
+// object or the bucket; the server's message is truncated and stripped of control characters.
+Error error_from_response(int status, const std::string& body, const std::string& what);
 
 }  // namespace skiff::s3

@@ -1,7 +1,6 @@
 #include "file.hpp"
 
 #include <fcntl.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -13,9 +12,7 @@ namespace skiff::s3 {
 Result<void> File::open(const std::string& path) {
   path_ = path;
   fd_.reset(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  struct stat info {};
-  if (!fd_ || ::fstat(fd_.get(), &info) != 0) return errno_error(errno, "failed to read " + path);
-  size_ = static_cast<std::uint64_t>(info.st_size);
+  if (!fd_) return errno_error(errno, "failed to read " + path);
   return {};
 }
 

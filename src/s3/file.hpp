@@ -15,7 +15,6 @@ class File {
   Result<void> open(const std::string& path);  // to read
   // Opens for writing at offset `from`, with mode 0600. With 0, the file is recreated.
   Result<void> resume(const std::string& path, std::uint64_t from);
-  std::uint64_t size() const noexcept { return size_; }  // when it was opened
   // Reads exactly `bytes` bytes or fails. The file must not change meanwhile.
   Result<std::string> read(std::uint64_t from, std::size_t bytes) const;
   Result<void> append(std::string_view bytes);
@@ -24,7 +23,6 @@ class File {
  private:
   std::string path_;
   UniqueFd fd_;
-  std::uint64_t size_ = 0;
 };
 
 }  // namespace skiff::s3

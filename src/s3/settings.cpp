@@ -73,7 +73,7 @@ Result<void> Settings::complete(const Environment& environment) {
 AddressingStyle Settings::addressing_style(std::string_view bucket) const {
   if (lookup == "dns") return AddressingStyle::dns;
   const bool amazon = endpoint.ends_with(kAmazon) || endpoint.ends_with(".amazonaws.com.cn");
-  // Certificates are for one label before the endpoint's name.
+  // The endpoint's wildcard certificate covers only one label.
   const bool is_single_label = bucket.find('.') == std::string_view::npos;
   return lookup != "path" && amazon && is_single_label ? AddressingStyle::dns
                                                        : AddressingStyle::path;

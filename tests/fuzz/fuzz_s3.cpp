@@ -21,7 +21,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
   const XmlVisitor take = [&](std::string_view, const std::string& inside) { back = inside; };
   SKIFF_ASSERT(read_xml("<a>" + xml_escape(text) + "</a>", take) && back == text,
                "what is escaped comes back");
-  const Error error = rejection(403, std::string(text), "s3://bucket");
+  const Error error = error_from_response(403, std::string(text), "s3://bucket");
   for (const char c : error.message) {
     SKIFF_ASSERT(static_cast<unsigned char>(c) >= ' ', "a terminal can show it");
   }

@@ -279,7 +279,7 @@ TEST_CASE("invalid responses are rejected") {
   b.s3.complete_response = "<Error><Code>InternalError</Code><Message>sorry</Message></Error>";
   CHECK(has(b.error_of(b.bucket->put("big", b.directory + "/up")), "InternalError: sorry"));
   CHECK_FALSE(b.s3.objects.contains("big"));
-  CHECK(b.s3.parts.empty());  // and nothing stays to be paid for
+  CHECK(b.s3.parts.empty());  // the upload was aborted
 }
 
 }  // namespace
