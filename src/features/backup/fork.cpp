@@ -87,11 +87,11 @@ Result<void> parse_state_line(const std::string& line, State* state) {
   return {};
 }
 
-Task<Result<void>> read_state(Env env, ForkArguments requested, State* state) {
-  SKIFF_CO_TRY(const auto client, co_await cli::make_client(env, requested.cluster));
+Task<Result<void>> read_state(Env env, ForkArguments arguments, State* state) {
+  SKIFF_CO_TRY(const auto client, co_await cli::make_client(env, arguments.cluster));
   http::ClientRequest request;
   request.url = "/skiff/v1/state";
-  if (requested.revision > 0) request.url += "?revision=" + std::to_string(requested.revision);
+  if (arguments.revision > 0) request.url += "?revision=" + std::to_string(arguments.revision);
   SKIFF_CO_TRY(const auto stream, co_await client->stream(std::move(request)));
   if (stream->status() != 200) {
     SKIFF_CO_TRY(const std::string text, co_await stream->read_all(1U << 20U));
@@ -118,8 +118,9 @@ Task<Result<void>> read_state(Env env, ForkArguments requested, State* state) {
                   "failed to download cluster state: incomplete response; try again"};
 }
 
-// Says what the copy leaves out (apiserver::Options::isolated), and records it for APIServices.
-void announce_isolation(ClusterState& state, WallTime now) {
+// Warns about what the copy does not call (apiserver::Options::isolated), and marks aggregated
+// APIServices unavailable.
+void report_isolation(ClusterState& state, WallTime now) {
   std::map<std::string, std::vector<std::string>> names;  // by consequence
   const auto add_webhooks = [&](const auto& configuration) {
     for (const auto webhook : configuration->webhooks()) {
@@ -146,14 +147,14 @@ void announce_isolation(ClusterState& state, WallTime now) {
   }
 }
 
-Task<Result<void>> build_fork_database(Env env, ForkArguments requested,
+Task<Result<void>> build_fork_database(Env env, ForkArguments arguments,
                                        process::ServerOptions options, State* state,
                                        std::string* service_cidr) {
-  SKIFF_CO_CHECK(co_await read_state(env, requested, state));
+  SKIFF_CO_CHECK(co_await read_state(env, arguments, state));
   *service_cidr = state->service_cidr;
   remove_published_keys(*state);
   remove_tokens(*state);
-  announce_isolation(*state, env.clock->wall());
+  report_isolation(*state, env.clock->wall());
   SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, options));
   store::SqliteOptions sqlite;
   sqlite.path = options.data_dir + "/state.db";
@@ -163,13 +164,13 @@ Task<Result<void>> build_fork_database(Env env, ForkArguments requested,
   co_return co_await build_database(env, std::move(sqlite), std::move(records), state->revision);
 }
 
-int run_fork(const ForkArguments& requested, const std::string& directory) {
+int run_fork(const ForkArguments& arguments, const std::string& directory) {
   // A fork runs no node lifecycle controller, which would remove the taint from new nodes.
   const std::vector<std::string> flags{"--data-dir=" + directory,
                                        "--bind-address=127.0.0.1",
-                                       "--https-port=" + std::to_string(requested.https_port),
+                                       "--https-port=" + std::to_string(arguments.https_port),
                                        "--durability=relaxed",
-                                       "--log-level=" + requested.log_level,
+                                       "--log-level=" + arguments.log_level,
                                        "--node-ip=127.0.0.1",
                                        "--disable=kubelet,network,proxy",
                                        "--disable-admission-plugins=TaintNodesByCondition"};
@@ -182,7 +183,7 @@ int run_fork(const ForkArguments& requested, const std::string& directory) {
   State state;
   std::string service_cidr;
   const int code = cli::run_command("fork", [&](Env env) {
-    return build_fork_database(env, requested, *options, &state, &service_cidr);
+    return build_fork_database(env, arguments, *options, &state, &service_cidr);
   });
   if (code != 0) return code;
   options->service_cidr = service_cidr;
@@ -197,29 +198,29 @@ int run_fork(const ForkArguments& requested, const std::string& directory) {
 }  // namespace
 
 int fork_main(std::vector<std::string> args) {
-  ForkArguments requested;
+  ForkArguments arguments;
   cli::Flags flags;
-  requested.cluster.add_flags(flags);
-  flags.add("https-port", &requested.https_port, "PORT",
+  arguments.cluster.add_flags(flags);
+  flags.add("https-port", &arguments.https_port, "PORT",
             "API server port of the copy (default 7443)");
-  flags.add("revision", &requested.revision, "N", "revision to copy (default: the latest)");
-  flags.add("log-level", &requested.log_level, "LEVEL", "log level of the copy (default warn)");
-  flags.add("help", &requested.help, "", "show this help", 'h');
+  flags.add("revision", &arguments.revision, "N", "revision to copy (default: the latest)");
+  flags.add("log-level", &arguments.log_level, "LEVEL", "log level of the copy (default warn)");
+  flags.add("help", &arguments.help, "", "show this help", 'h');
   const auto positional = flags.parse(args);
   if (!positional) {
     std::fprintf(stderr, "skiff fork: %s\n", positional.error().message.c_str());
     return 1;
   }
-  if (requested.help || !positional->empty() || requested.revision < 0) {
-    std::fputs((kForkUsage + flags.help()).c_str(), requested.help ? stdout : stderr);
-    return requested.help ? 0 : 1;
+  if (arguments.help || !positional->empty() || arguments.revision < 0) {
+    std::fputs((kForkUsage + flags.help()).c_str(), arguments.help ? stdout : stderr);
+    return arguments.help ? 0 : 1;
   }
   std::string directory = (fs::temp_directory_path() / "skiff-fork-XXXXXX").string();
   if (::mkdtemp(directory.data()) == nullptr) {
     std::perror("skiff fork: failed to create a temporary directory");
     return 1;
   }
-  const int code = run_fork(requested, directory);
+  const int code = run_fork(arguments, directory);
   std::error_code ec;
   fs::remove_all(directory, ec);
   return code;

@@ -99,7 +99,7 @@ Result<void> check_same_cluster(const SnapshotInfo& info, const RestoreRequest& 
   return {};
 }
 
-// The newest of `names`, which may not be of several clusters.
+// The newest of `names`, which must all belong to one cluster.
 Result<std::string> newest(std::vector<std::string> names, const std::string& where) {
   std::erase_if(names, [](const std::string& name) { return !SnapshotName::parse(name); });
   std::sort(names.begin(), names.end());
@@ -129,8 +129,8 @@ Task<Result<std::string>> fetch(Env env, RestoreRequest r, std::string stage) {
   s3::Bucket bucket(env, location.bucket, r.s3);
   if (!names_file(location)) {
     const std::string prefix = folder_prefix(location);
-    std::string requested = prefix;
-    SKIFF_CO_TRY(const auto objects, co_await bucket.list(std::move(requested)));
+    std::string list_prefix = prefix;
+    SKIFF_CO_TRY(const auto objects, co_await bucket.list(std::move(list_prefix)));
     std::vector<std::string> names;
     for (const s3::Object& o : objects) names.push_back(o.key.substr(prefix.size()));
     SKIFF_CO_TRY(const std::string name, newest(std::move(names), r.from));
@@ -170,7 +170,7 @@ Result<std::string> prompt_passphrase() {
   return out;
 }
 
-Result<VerifiedSnapshot> open_file(const RestoreRequest& r, const std::string& file,
+Result<VerifiedSnapshot> decrypt_and_verify(const RestoreRequest& r, const std::string& file,
                                    const std::string& stage) {
   VerifiedSnapshot out;
   out.snapshot = file;
@@ -289,7 +289,7 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   SKIFF_CO_CHECK(stage.make());
   std::string staged = stage.path();
   SKIFF_CO_TRY(const std::string file, co_await fetch(env, r, std::move(staged)));
-  SKIFF_CO_TRY(const VerifiedSnapshot verified, open_file(r, file, stage.path()));
+  SKIFF_CO_TRY(const VerifiedSnapshot verified, decrypt_and_verify(r, file, stage.path()));
   SKIFF_CO_CHECK(check_same_cluster(verified.info, r));
   SKIFF_CO_TRY(const Encryptors encryptors, find_encryptors(env, r, verified, stage.path()));
   store::SnapshotOptions load_options;

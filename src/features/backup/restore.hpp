@@ -13,7 +13,7 @@ struct RestoreRequest {
   std::string data_dir;
   bool force = false;           // allow a snapshot of a different cluster
   std::string passphrase_file;  // "": prompt on the terminal
-  std::string encryption_keys;  // flags of the server, where it has them
+  std::string encryption_keys;  // this and the next: as in the server's flags
   std::string encryption_keys_command;
   s3::Settings s3;
 };

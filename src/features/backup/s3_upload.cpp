@@ -13,7 +13,7 @@ namespace {
 constexpr Duration kInitialDelay = 1min;
 constexpr Duration kMaxDelay = 1h;
 
-// Plans among this server's own snapshots, and lists the uploads before they begin. Blocks.
+// Plans among this server's own snapshots, and records the uploads before they begin. Blocks.
 Result<UploadPlan> plan_own_uploads(const SnapshotUploader::Options& options,
                                     std::vector<std::string> remote_names) {
   SKIFF_TRY(const std::vector<std::string> created, files::read_created(options.created));
@@ -76,8 +76,8 @@ void SnapshotUploader::trigger() {
 Task<Result<void>> SnapshotUploader::reconcile() {
   const std::string prefix = folder_prefix(options_.location);
   const std::string directory = options_.directory;
-  std::string requested = prefix;
-  SKIFF_CO_TRY(const std::vector<s3::Object> objects, co_await bucket_.list(std::move(requested)));
+  std::string list_prefix = prefix;
+  SKIFF_CO_TRY(const std::vector<s3::Object> objects, co_await bucket_.list(std::move(list_prefix)));
   std::vector<std::string> remote_names;
   for (const s3::Object& o : objects) remote_names.push_back(o.key.substr(prefix.size()));
   auto make_plan = [options = options_, remote_names] {

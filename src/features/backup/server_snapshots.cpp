@@ -76,10 +76,10 @@ Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(const Feature::Se
     SKIFF_CHECK(s3_settings.complete(s3::process_environment()));
     out->uploader_ = std::make_unique<SnapshotUploader>(
         env, std::move(s3_settings), std::move(upload),
-        [self](const std::string& failure) { self->notify(kRemote, failure); });
+        [self](const std::string& failure) { self->report_result(kRemote, failure); });
   }
   out->scheduler_.on_result = [self](const std::string& failure) {
-    self->notify(kLocal, failure);
+    self->report_result(kLocal, failure);
     if (failure.empty() && self->uploader_) self->uploader_->trigger();
   };
   return out;
@@ -94,7 +94,7 @@ void ServerSnapshots::start(TaskGroup& group, registry::Registry& registry) {
   if (uploader_) group.spawn("copies of snapshots", uploader_->run());
 }
 
-void ServerSnapshots::notify(const char* target, const std::string& failure) {
+void ServerSnapshots::report_result(const char* target, const std::string& failure) {
   if (failure.empty()) {
     const auto since = env_.clock->wall().time_since_epoch();
     env_.metrics

@@ -35,7 +35,7 @@ class ServerSnapshots {
   ServerSnapshots(Env env, const process::ServerOptions& options,
                   SnapshotSchedulerOptions scheduler, SnapshotScheduler::Save save,
                   store::Store& store);
-  void notify(const char* target, const std::string& failure);
+  void report_result(const char* target, const std::string& failure);
 
   Env env_;
   std::string node_;

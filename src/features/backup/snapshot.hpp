@@ -1,4 +1,4 @@
-// Scheduled and on-demand snapshots of a server's store, and restoring a database from one.
+// Takes and lists snapshots of a server's store, and sets a replaced database aside.
 #pragma once
 
 #include <functional>
@@ -61,7 +61,7 @@ class SnapshotScheduler {
   bool first_ = true;  // none was taken yet
   Mutex mutex_{env_.executor};
   IsolatedCalls listings_{env_};       // the directory may be a network mount
-  store::Revision last_revision_ = 0;  // of the last that was kept
+  store::Revision last_revision_ = 0;  // of the last retained snapshot
   WallTime last_time_{};
   std::string failure_;  // why the last attempt failed
 };

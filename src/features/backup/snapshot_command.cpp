@@ -61,8 +61,8 @@ void print_saved(const SnapshotInfo& info, const std::string& path) {
               static_cast<unsigned long long>(info.bytes));
 }
 
-Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments requested) {
-  SKIFF_CO_TRY(const auto client, co_await cli::make_client(env, requested.cluster));
+Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments arguments) {
+  SKIFF_CO_TRY(const auto client, co_await cli::make_client(env, arguments.cluster));
   http::ClientRequest request;
   request.url = "/skiff/v1/snapshot";
   request.timeout = 10min;  // until the first byte: the server writes its file first
@@ -71,7 +71,7 @@ Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments requested) {
     SKIFF_CO_TRY(const std::string text, co_await stream->read_all(1U << 20U));
     co_return client::error_from_response(stream->status(), text);
   }
-  files::AtomicFile file(requested.path);
+  files::AtomicFile file(arguments.path);
   SKIFF_CO_CHECK(file.open());
   for (;;) {
     SKIFF_CO_TRY(const std::string chunk, co_await stream->read());
@@ -81,7 +81,7 @@ Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments requested) {
   SKIFF_CO_CHECK(file.sync());
   SKIFF_CO_TRY(SnapshotInfo info, store::check_snapshot(file.temporary_path()));
   SKIFF_CO_CHECK(file.commit());
-  info.path = requested.path;
+  info.path = arguments.path;
   co_return info;
 }
 
@@ -89,53 +89,53 @@ Result<std::string> cluster_of(const std::string& data_dir) {
   return membership::read_permanent_id(data_dir + "/pki");
 }
 
-Result<process::ServerOptions> options_of(const SnapshotArguments& requested) {
-  std::vector<std::string> flags{"--data-dir", requested.data_dir};
-  if (!requested.encryption_keys.empty()) {
-    flags.insert(flags.end(), {"--encryption-keys", requested.encryption_keys});
+Result<process::ServerOptions> options_of(const SnapshotArguments& arguments) {
+  std::vector<std::string> flags{"--data-dir", arguments.data_dir};
+  if (!arguments.encryption_keys.empty()) {
+    flags.insert(flags.end(), {"--encryption-keys", arguments.encryption_keys});
   }
-  if (!requested.encryption_keys_command.empty()) {
-    flags.insert(flags.end(), {"--encryption-keys-command", requested.encryption_keys_command});
+  if (!arguments.encryption_keys_command.empty()) {
+    flags.insert(flags.end(), {"--encryption-keys-command", arguments.encryption_keys_command});
   }
   return process::parse_server_options(flags);
 }
 
-// No server runs: from its database.
-Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments requested) {
-  SKIFF_CO_TRY(const process::ServerOptions options, options_of(requested));
+// Saves a snapshot from the database of a stopped server.
+Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments arguments) {
+  SKIFF_CO_TRY(const process::ServerOptions options, options_of(arguments));
   SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, options));
   store::SqliteOptions sqlite;
-  sqlite.path = requested.data_dir + "/state.db";
+  sqlite.path = arguments.data_dir + "/state.db";
   sqlite.encryptor = encryption->encryptor();
   SKIFF_CO_TRY(const ClusterState state, co_await read_database(env, std::move(sqlite)));
   store::SnapshotOptions save_options;
   save_options.encryptor = encryption->encryptor();
-  if (const auto cluster = cluster_of(requested.data_dir)) save_options.cluster = *cluster;
-  co_return write_snapshot(state, requested.path, save_options, env.clock->wall());
+  if (const auto cluster = cluster_of(arguments.data_dir)) save_options.cluster = *cluster;
+  co_return write_snapshot(state, arguments.path, save_options, env.clock->wall());
 }
 
 // Saves a snapshot through the running server, or from its database if it is stopped.
-Task<Result<SnapshotInfo>> save_state(Env env, SnapshotArguments requested) {
-  Result<SnapshotInfo> saved = co_await save_online(env, requested);
+Task<Result<SnapshotInfo>> save_state(Env env, SnapshotArguments arguments) {
+  Result<SnapshotInfo> saved = co_await save_online(env, arguments);
   std::error_code ec;
   const bool local =
-      !requested.data_dir.empty() && fs::exists(requested.data_dir + "/state.db", ec);
+      !arguments.data_dir.empty() && fs::exists(arguments.data_dir + "/state.db", ec);
   if (!saved && saved.error().code == Code::unavailable && local) {
-    saved = co_await save_offline(env, requested);
+    saved = co_await save_offline(env, arguments);
   }
   co_return saved;
 }
 
 // Finds the keys for an encrypted snapshot. They are read from the server's files and never sent
 // through the API.
-Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments requested) {
+Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments arguments) {
   ClusterKeys out;
-  out.directory = requested.data_dir + "/pki";
-  const auto client = co_await cli::make_client(env, requested.cluster);
+  out.directory = arguments.data_dir + "/pki";
+  const auto client = co_await cli::make_client(env, arguments.cluster);
   Result<Value> encryption = Error{Code::unavailable, ""};
   if (client) encryption = co_await cli::get_json(client->get(), "/skiff/v1/encryption");
   if (!encryption && encryption.error().code == Code::unavailable) {
-    SKIFF_CO_TRY(const process::ServerOptions options, options_of(requested));
+    SKIFF_CO_TRY(const process::ServerOptions options, options_of(arguments));
     SKIFF_CO_TRY(const auto opened, membership::Encryption::open(env, options));
     out.encryption = opened->keys_for_snapshot();
     co_return out;
@@ -143,7 +143,7 @@ Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments requested) {
   if (!encryption) co_return encryption.error();
   if ((*encryption)["source"].as_string() != "command") {
     std::string path = (*encryption)["from"].as_string();
-    if (requested.local && path.starts_with(cli::kHostRoot + std::string("/"))) {
+    if (arguments.local && path.starts_with(cli::kHostRoot + std::string("/"))) {
       path.erase(0, std::strlen(cli::kHostRoot));
     }
     SKIFF_CO_TRY(out.encryption, files::read(path));
@@ -169,7 +169,7 @@ std::string temp_state_path(const std::string& data_dir) {
   return data_dir + "/" + std::string(kSavingPrefix) + std::to_string(::getpid());
 }
 
-// Removes a file that is temporary.
+// Removes the file on destruction.
 struct TempFile {
   std::string path;
   ~TempFile() { ::unlink(path.c_str()); }
@@ -183,27 +183,27 @@ std::string encrypted_name(Env env, const SnapshotInfo& info) {
   return name.to_string();
 }
 
-Task<Result<void>> save_encrypted(Env env, SnapshotArguments requested) {
-  SKIFF_CO_TRY(const std::string passphrase, read_passphrase(requested.passphrase_file, true));
-  const bool is_remote = s3::ObjectUrl::has_scheme(requested.path);
+Task<Result<void>> save_encrypted(Env env, SnapshotArguments arguments) {
+  SKIFF_CO_TRY(const std::string passphrase, read_passphrase(arguments.passphrase_file, true));
+  const bool is_remote = s3::ObjectUrl::has_scheme(arguments.path);
   s3::ObjectUrl location;
   if (is_remote) {
-    SKIFF_CO_TRY(location, s3::ObjectUrl::parse(requested.path));
-    SKIFF_CO_CHECK(requested.s3.complete(s3::process_environment()));
+    SKIFF_CO_TRY(location, s3::ObjectUrl::parse(arguments.path));
+    SKIFF_CO_CHECK(arguments.s3.complete(s3::process_environment()));
   }
-  SnapshotArguments plain = requested;
-  const TempFile state{temp_state_path(requested.data_dir)};
+  SnapshotArguments plain = arguments;
+  const TempFile state{temp_state_path(arguments.data_dir)};
   plain.path = state.path;
   SKIFF_CO_TRY(SnapshotInfo info, co_await save_state(env, plain));
-  SKIFF_CO_TRY(const ClusterKeys keys, co_await find_keys(env, requested));
+  SKIFF_CO_TRY(const ClusterKeys keys, co_await find_keys(env, arguments));
   const TempFile encrypted{is_remote ? state.path + ".age" : ""};
-  std::string path = requested.path.empty() ? encrypted_name(env, info) : requested.path;
+  std::string path = arguments.path.empty() ? encrypted_name(env, info) : arguments.path;
   if (is_remote) path = encrypted.path;
   SKIFF_CO_CHECK(encrypt_snapshot(*env.random, passphrase, keys, state.path, path));
   info.bytes = fs::file_size(path);
   if (is_remote) {
     if (!names_file(location)) location.key = folder_prefix(location) + encrypted_name(env, info);
-    s3::Bucket bucket(env, location.bucket, requested.s3);
+    s3::Bucket bucket(env, location.bucket, arguments.s3);
     std::string key = location.key;
     SKIFF_CO_CHECK(co_await bucket.put(std::move(key), std::move(path)));
     path = location.to_string();
@@ -217,23 +217,23 @@ Task<Result<void>> save_encrypted(Env env, SnapshotArguments requested) {
   co_return Result<void>();
 }
 
-Task<Result<void>> save(Env env, SnapshotArguments requested) {
-  if (!requested.passphrase_file.empty())
-    co_return co_await save_encrypted(env, std::move(requested));
-  if (s3::ObjectUrl::has_scheme(requested.path)) {
+Task<Result<void>> save(Env env, SnapshotArguments arguments) {
+  if (!arguments.passphrase_file.empty())
+    co_return co_await save_encrypted(env, std::move(arguments));
+  if (s3::ObjectUrl::has_scheme(arguments.path)) {
     co_return bad_request("snapshots uploaded to S3 must be encrypted; set --passphrase-file FILE");
   }
-  if (requested.path.empty()) {
+  if (arguments.path.empty()) {
     std::string now = format_time(env.clock->wall());
     std::erase_if(now, [](char c) { return c == ':' || c == '-'; });
-    requested.path = "skiff-" + now + ".snapshot";
+    arguments.path = "skiff-" + now + ".snapshot";
   }
-  SKIFF_CO_TRY(const SnapshotInfo saved, co_await save_state(env, requested));
-  print_saved(saved, requested.path);
+  SKIFF_CO_TRY(const SnapshotInfo saved, co_await save_state(env, arguments));
+  print_saved(saved, arguments.path);
   std::printf(
       "saved without the cluster's keys, so it can only be restored into this data directory; use "
       "--passphrase-file FILE to include them\n");
-  if (requested.local) std::printf("it has no volumes or images; skiff save includes those\n");
+  if (arguments.local) std::printf("it has no volumes or images; skiff save includes those\n");
   co_return Result<void>();
 }
 
@@ -258,10 +258,10 @@ void print_list(const Value& items, const cli::OutputFlag& output) {
   }
 }
 
-Task<Result<void>> list_bucket(Env env, SnapshotArguments requested) {
-  SKIFF_CO_TRY(const s3::ObjectUrl location, s3::ObjectUrl::parse(requested.path));
-  SKIFF_CO_CHECK(requested.s3.complete(s3::process_environment()));
-  s3::Bucket bucket(env, location.bucket, requested.s3);
+Task<Result<void>> list_bucket(Env env, SnapshotArguments arguments) {
+  SKIFF_CO_TRY(const s3::ObjectUrl location, s3::ObjectUrl::parse(arguments.path));
+  SKIFF_CO_CHECK(arguments.s3.complete(s3::process_environment()));
+  s3::Bucket bucket(env, location.bucket, arguments.s3);
   const std::string prefix = folder_prefix(location);
   std::string list_prefix = prefix;
   SKIFF_CO_TRY(const auto objects, co_await bucket.list(std::move(list_prefix)));
@@ -277,7 +277,7 @@ Task<Result<void>> list_bucket(Env env, SnapshotArguments requested) {
     }
     items.push_back(std::move(row));
   }
-  print_list(items, requested.output);
+  print_list(items, arguments.output);
   co_return Result<void>();
 }
 
@@ -286,21 +286,21 @@ void print_failure(const char* what, const Value& report) {
   if (failure) std::printf("%s: %s\n", what, failure->as_string().c_str());
 }
 
-Task<Result<void>> ls(Env env, SnapshotArguments requested) {
-  if (s3::ObjectUrl::has_scheme(requested.path))
-    co_return co_await list_bucket(env, std::move(requested));
-  if (!requested.path.empty()) {
+Task<Result<void>> ls(Env env, SnapshotArguments arguments) {
+  if (s3::ObjectUrl::has_scheme(arguments.path))
+    co_return co_await list_bucket(env, std::move(arguments));
+  if (!arguments.path.empty()) {
     std::string passphrase;
-    if (!requested.passphrase_file.empty()) {
-      SKIFF_CO_TRY(passphrase, read_passphrase(requested.passphrase_file, false));
+    if (!arguments.passphrase_file.empty()) {
+      SKIFF_CO_TRY(passphrase, read_passphrase(arguments.passphrase_file, false));
     }
-    SKIFF_CO_TRY(const Value items, describe_snapshots(requested.path, passphrase));
-    print_list(items, requested.output);
+    SKIFF_CO_TRY(const Value items, describe_snapshots(arguments.path, passphrase));
+    print_list(items, arguments.output);
     co_return Result<void>();
   }
-  SKIFF_CO_TRY(const auto client, co_await cli::make_client(env, requested.cluster));
+  SKIFF_CO_TRY(const auto client, co_await cli::make_client(env, arguments.cluster));
   SKIFF_CO_TRY(const Value report, co_await cli::get_json(client.get(), "/skiff/v1/snapshots"));
-  if (requested.output.json()) {
+  if (arguments.output.json()) {
     cli::print_json(report);
     co_return Result<void>();
   }
@@ -320,35 +320,35 @@ Task<Result<void>> ls(Env env, SnapshotArguments requested) {
                 last.c_str());
     print_failure("the last upload failed", *copies);
   }
-  print_list(report["items"], requested.output);
+  print_list(report["items"], arguments.output);
   co_return Result<void>();
 }
 
-Task<Result<void>> restore(Env env, SnapshotArguments requested) {
+Task<Result<void>> restore(Env env, SnapshotArguments arguments) {
   RestoreRequest r;
-  r.from = requested.path;
-  r.data_dir = requested.data_dir;
-  r.force = requested.force;
-  r.passphrase_file = requested.passphrase_file;
-  r.encryption_keys = requested.encryption_keys;
-  r.encryption_keys_command = requested.encryption_keys_command;
-  r.s3 = requested.s3;
+  r.from = arguments.path;
+  r.data_dir = arguments.data_dir;
+  r.force = arguments.force;
+  r.passphrase_file = arguments.passphrase_file;
+  r.encryption_keys = arguments.encryption_keys;
+  r.encryption_keys_command = arguments.encryption_keys_command;
+  r.s3 = arguments.s3;
   return restore_snapshot(env, std::move(r));
 }
 
-Result<void> find_data_dir(SnapshotArguments& requested) {
-  if (requested.verb == "ls") return {};
-  const bool restores = requested.verb == "restore";
-  const bool needs_files = restores || !requested.passphrase_file.empty();
+Result<void> prepare_data_dir_access(SnapshotArguments& arguments) {
+  if (arguments.verb == "ls") return {};
+  const bool restores = arguments.verb == "restore";
+  const bool needs_files = restores || !arguments.passphrase_file.empty();
   SKIFF_TRY(const cli::ClusterTarget target,
-            needs_files ? requested.cluster.select_data_dir() : requested.cluster.select());
+            needs_files ? arguments.cluster.select_data_dir() : arguments.cluster.select());
   if (needs_files && ::access((target.data_dir + "/agent.json").c_str(), F_OK) == 0) {
     return bad_request(target.data_dir +
                        " is the data directory of an agent; give a server's with --data-dir");
   }
-  requested.data_dir = target.data_dir;
-  if (needs_files) requested.cluster = {"", "", "", target.data_dir};
-  requested.local = target.local.has_value();
+  arguments.data_dir = target.data_dir;
+  if (needs_files) arguments.cluster = {"", "", "", target.data_dir};
+  arguments.local = target.local.has_value();
   if (!target.local) return {};
   const bool is_running = target.local->supervisor() != 0;
   if (is_running && !restores) return target.local->require_running();
@@ -360,47 +360,47 @@ Result<void> find_data_dir(SnapshotArguments& requested) {
   return target.local->become_owner();  // the database is about to be opened
 }
 
-Task<Result<void>> execute_snapshot_command(Env env, SnapshotArguments requested) {
-  SKIFF_CO_CHECK(requested.output.check(requested.verb, "ls"));
-  SKIFF_CO_CHECK(find_data_dir(requested));
-  if (requested.verb == "save") co_return co_await save(env, requested);
-  if (requested.verb == "restore") co_return co_await restore(env, requested);
-  co_return co_await ls(env, requested);
+Task<Result<void>> execute_snapshot_command(Env env, SnapshotArguments arguments) {
+  SKIFF_CO_CHECK(arguments.output.check(arguments.verb, "ls"));
+  SKIFF_CO_CHECK(prepare_data_dir_access(arguments));
+  if (arguments.verb == "save") co_return co_await save(env, arguments);
+  if (arguments.verb == "restore") co_return co_await restore(env, arguments);
+  co_return co_await ls(env, arguments);
 }
 
 }  // namespace
 
 int snapshot_main(std::vector<std::string> args) {
-  SnapshotArguments requested;
+  SnapshotArguments arguments;
   bool help = false;
   cli::Flags flags;
-  requested.cluster.add_flags(flags);
-  flags.add("passphrase-file", &requested.passphrase_file, "FILE",
+  arguments.cluster.add_flags(flags);
+  flags.add("passphrase-file", &arguments.passphrase_file, "FILE",
             "file whose first line is the passphrase that encrypts or decrypts the snapshot");
-  flags.add("force", &requested.force, "",
+  flags.add("force", &arguments.force, "",
             "restore even if the snapshot belongs to a different cluster");
-  flags.add("encryption-keys", &requested.encryption_keys, "FILE",
+  flags.add("encryption-keys", &arguments.encryption_keys, "FILE",
             "encryption key file, if the server runs with --encryption-keys");
-  flags.add("encryption-keys-command", &requested.encryption_keys_command, "CMD",
+  flags.add("encryption-keys-command", &arguments.encryption_keys_command, "CMD",
             "command that prints the encryption keys, if the server uses one");
-  add_s3_flags(flags, requested.s3);
-  requested.output.add_to(flags);
+  add_s3_flags(flags, arguments.s3);
+  arguments.output.add_to(flags);
   flags.add("help", &help, "", "show this help", 'h');
   auto positional = flags.parse(args);
   if (!positional) {
     std::fprintf(stderr, "skiff snapshot: %s\n", positional.error().message.c_str());
     return 1;
   }
-  if (!positional->empty()) requested.verb = positional->front();
-  if (positional->size() > 1) requested.path = (*positional)[1];
+  if (!positional->empty()) arguments.verb = positional->front();
+  if (positional->size() > 1) arguments.path = (*positional)[1];
   const bool known =
-      requested.verb == "save" || requested.verb == "restore" || requested.verb == "ls";
+      arguments.verb == "save" || arguments.verb == "restore" || arguments.verb == "ls";
   if (help || !known || positional->size() > 2) {
     std::fputs((kSnapshotUsage + flags.help()).c_str(), help ? stdout : stderr);
     return help ? 0 : 1;
   }
-  SnapshotArguments copy = requested;
-  return cli::run_command("snapshot " + requested.verb,
+  SnapshotArguments copy = arguments;
+  return cli::run_command("snapshot " + arguments.verb,
                           [copy](Env env) { return execute_snapshot_command(env, copy); });
 }
 

@@ -18,8 +18,8 @@ constexpr std::string_view kTemporaryPrefix = ".aside-";
 constexpr Duration kRetryDelay = 10min;
 constexpr Duration kListingTimeout = 1min;
 
-// Lists `names` before they are created. With `first`, also removes the temporary files that a
-// killed process left.
+// Creates the directory, and records `names` in `options.created` before the files exist. With
+// `first`, also removes the temporary files that a killed process left.
 Result<void> prepare_directory(const SnapshotSchedulerOptions& options,
                                const std::vector<std::string>& names, bool first) {
   const fs::path directory = options.directory;
