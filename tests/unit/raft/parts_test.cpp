@@ -116,7 +116,7 @@ TEST_CASE("entries are retained for lagging followers, within limits") {
   CHECK(window.retained(4, 4, 300, 1000).bytes == 400);
 }
 
-TEST_CASE_METHOD(Components, "what waits for the disk becomes one write") {
+TEST_CASE_METHOD(Components, "queued requests become one write") {
   DiskQueue disk(executor);
   HardState state;
   state.term = 3;
@@ -175,7 +175,7 @@ TEST_CASE("a message is not sent before the state that it reports is durable") {
   CHECK(outbox.waiting() == 0);
 }
 
-TEST_CASE_METHOD(Components, "nothing later is applied before an append has gone on") {
+TEST_CASE_METHOD(Components, "nothing later is applied before an append has resumed") {
   int changes = 0;
   LocalAppends appends(executor, [&] { ++changes; });
   appends.submit(5);
@@ -216,7 +216,7 @@ TEST_CASE_METHOD(Components, "nothing later is applied before an append has gone
   CHECK(changes > 0);
 }
 
-TEST_CASE_METHOD(Components, "an answer reaches who asked, once") {
+TEST_CASE_METHOD(Components, "a response reaches its requester once") {
   Requests requests(executor, 41);
   {
     Requests::PendingRequest request = requests.open();
@@ -304,7 +304,7 @@ TEST_CASE_METHOD(Components, "parts of a snapshot are kept until they are acknow
   CHECK(transfers.to(2) == again);
 }
 
-TEST_CASE_METHOD(Components, "a snapshot that comes has no hole, and is put in place alone") {
+TEST_CASE_METHOD(Components, "incoming snapshots have no gaps and install one at a time") {
   Transfers transfers(executor);
   SnapshotChunk chunk;
   chunk.transfer = 5;
