@@ -117,9 +117,9 @@ std::string display_name(const api::Resource& resource, std::string_view name);
 // Documents of files, directories, or standard input ("-").
 Result<std::vector<api::Value>> read_manifests(const std::vector<std::string>& files,
                                                bool recursive);
-// The documents of -f or -k. Those of kinds that the server lacks are reported and left out.
+// The documents of -f. Those of kinds that the server lacks are reported and left out.
 Task<Result<std::vector<api::Value>>> find_manifests(Session* session);
-// The objects that -f, -k or the positional arguments name.
+// The objects that -f or the positional arguments name.
 Task<Result<std::vector<NamedResource>>> find_requested(Session* session);
 const api::Resource* resource_of(const api::Value& object);
 // Returns a reference to `object` in its own namespace, or else in the session's.
@@ -152,7 +152,7 @@ Task<Result<api::Value>> write_object(Session* session, http::Method method, cli
 api::Value with_last_applied(const Session& session, api::Value object);
 // Creates, honoring --dry-run, and prints the result.
 Task<Result<void>> create_and_print(Session* session, api::Value object, std::string operation);
-// The result of applying one document: created, configured or unchanged.
+// The result of applying one document: created, configured, unchanged or serverside-applied.
 struct Applied {
   std::string operation;
   api::Value object;

@@ -25,7 +25,7 @@ using api::omit_empty;
 using api::Value;
 using StringMap = api::MapView<std::string>;
 
-// Below, calls such as `edit.status();` add the empty structs that upstream prints.
+// Below, calls such as `object.edit().status();` add the empty structs that upstream prints.
 template <class T>
 Document<T> new_object(const std::string& name) {
   Document<T> object;
@@ -287,7 +287,7 @@ Result<Value> role_binding(const char* kind, const std::string& name, const Requ
 
 Result<Value> quota(const std::string& name, const Request& r) {
   auto object = new_object<corev1::ResourceQuota>(name);
-  SKIFF_TRY(const Value hard, parse_labels(r.options.text("hard")));
+  SKIFF_TRY(const Value hard, parse_key_values(r.options.text("hard")));
   object.edit().spec().set_hard(api::MapView<Value>(hard));
   object.edit().status();
   return object.json();
@@ -302,7 +302,7 @@ Result<Value> disruption_budget(const std::string& name, const Request& r) {
   if (const std::string& text = r.options.text("min-available"); !text.empty()) {
     spec.set_min_available(int_or_string(text));
   }
-  SKIFF_TRY(const Value labels, parse_labels(r.selector));
+  SKIFF_TRY(const Value labels, parse_key_values(r.selector));
   spec.selector().set_match_labels(StringMap(labels));
   const auto status = object.edit().status();
   status.set_current_healthy(0).set_desired_healthy(0).set_disruptions_allowed(0).set_expected_pods(
@@ -411,7 +411,7 @@ Value int_or_string(const std::string& text) {
   return numeric ? Value(std::atoll(text.c_str())) : Value(text);
 }
 
-Result<Value> parse_labels(const std::string& text) {
+Result<Value> parse_key_values(const std::string& text) {
   Value out = Value::object();
   std::stringstream in(text);
   for (std::string pair; std::getline(in, pair, ',');) {

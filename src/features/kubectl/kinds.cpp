@@ -49,10 +49,11 @@ std::uint16_t verbs_of(const Value& list) {
   return verbs;
 }
 
+// The arguments are unstructured: apidiscovery.k8s.io has no schema, and so no views.
 void add_discovered_kind(const Value& group, const Value& version, const Value& resource) {
   DiscoveryCache& cache = discovery_cache();
   Resource r;
-  r.group = cache.strings.intern(group["metadata"]["name"]);
+  r.group = cache.strings.intern(Value(api::ObjectView(group).name()));
   r.version = cache.strings.intern(version["version"]);
   r.plural = cache.strings.intern(resource["resource"]);
   if (api::find_resource(r.group, r.version, r.plural) != nullptr) return;

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "gotemplate/template.hpp"
+#include "skiff/api/views/meta.hpp"
 #include "skiff/api/json_path.hpp"
 #include "skiff/api/view.hpp"
 #include "skiff/base/files.hpp"
@@ -32,6 +33,7 @@ Value with_sorted_keys(const Value& v) {
   return out;
 }
 
+// `document` is any JSON value, to which an editor would add the missing fields.
 void drop_managed_fields(Value& document) {
   if (Value* metadata = document.find("metadata")) metadata->erase("managedFields");
   if (Value* items = document.find("items"); items != nullptr && items->is_array()) {
@@ -173,7 +175,8 @@ void execute_nodes(const std::vector<TemplateNode>& nodes, const Value& root, co
 
 // The items of a List, or else the document itself.
 std::span<const Value> items_of(const Value& document) {
-  return document["items"].is_array() ? document["items"].items() : std::span(&document, 1);
+  const Value& items = api::metav1::PartialObjectMetadataList(document).items().json();
+  return items.is_array() ? items.items() : std::span(&document, 1);
 }
 
 // NAME:.metadata.name,IMAGE:.spec.containers[*].image

@@ -88,7 +88,9 @@ Result<void> read_stream(const std::string& name, const std::string& text,
   if (!documents) return annotate(documents.error(), "error parsing " + name);
   for (Value& d : *documents) {
     if (TypeMeta(d).kind() == "List") {
-      for (const Value& item : d["items"].items()) out.push_back(item);
+      for (const auto item : api::metav1::PartialObjectMetadataList(d).items()) {
+        out.push_back(item.json());
+      }
     } else {
       out.push_back(std::move(d));
     }

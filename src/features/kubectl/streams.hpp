@@ -1,4 +1,4 @@
-// Streaming helpers shared by exec, attach, cp and port-forward.
+// Streaming helpers shared by exec, attach, cp, logs and port-forward.
 #pragma once
 
 #include <boost/asio/posix/stream_descriptor.hpp>
@@ -34,7 +34,7 @@ struct Output {
   bool raw = true;     // false: escape control characters in what is printed
 };
 
-// Runs a command in a pod's container; its exit code. `input` may be null.
+// Runs a command in a pod's container, and returns its exit code. `input` may be null.
 Task<Result<int>> run_in_pod(Session* session, std::string pod, std::vector<std::string> command,
                              Input* input, Output* output);
 

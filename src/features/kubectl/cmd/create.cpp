@@ -84,7 +84,7 @@ Document<corev1::Pod> generate_pod(const std::string& name, const Request& r,
   return pod;
 }
 
-// Fetches the output and exit code of a command that exited before attach.
+// Prints the log of a command that exited before attach, and returns its exit code.
 Task<Result<int>> print_final_output(Session* s, client::Ref ref, Error attach_error) {
   for (const TimePoint deadline = s->env.clock->now() + 5s; s->env.clock->now() < deadline;) {
     SKIFF_CO_TRY(const auto pod, co_await s->client.get(ref));
@@ -140,7 +140,7 @@ Result<Value> service_for(const Value& object, const Request& r) {
   const api::metav1::PartialObjectMetadata exposed(object);
   Value selector = (exposed.kind() == "Pod" ? exposed.labels() : selector_labels(object)).json();
   if (!r.selector.empty()) {
-    SKIFF_TRY(selector, parse_labels(r.selector));
+    SKIFF_TRY(selector, parse_key_values(r.selector));
   }
   if (selector.empty()) {
     return bad_request("couldn't retrieve selectors via --selector flag or introspection: the " +
@@ -148,7 +148,7 @@ Result<Value> service_for(const Value& object, const Request& r) {
   }
   Value labels = exposed.labels().json();
   if (!o.text("labels").empty()) {
-    SKIFF_TRY(labels, parse_labels(o.text("labels")));
+    SKIFF_TRY(labels, parse_key_values(o.text("labels")));
   }
   auto ports = ports_of(object);
   if (o.number("port") > 0) {
@@ -250,7 +250,7 @@ Task<Result<int>> run_run(Session* s) {
   Value pod = generate_pod(name, s->request, images[0]).release();
   const auto metadata = api::edit<corev1::Pod>(pod).metadata();
   if (!s->request.options.text("labels").empty()) {
-    SKIFF_CO_TRY(const Value labels, parse_labels(s->request.options.text("labels")));
+    SKIFF_CO_TRY(const Value labels, parse_key_values(s->request.options.text("labels")));
     metadata.set_labels(StringMap(labels));
   }
   for (std::string_view pair : s->request.options.list("annotations")) {

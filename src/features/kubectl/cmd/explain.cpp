@@ -45,7 +45,7 @@ class Explainer {
     return nullptr;
   }
 
-  // Resolves a $ref, a single-element allOf, a list or a map to the underlying schema.
+  // Resolves a $ref or a single-element allOf to the underlying schema.
   const Value& resolve(const Value& schema) const {
     if (const Value* ref = schema.find("$ref")) {
       const std::string& path = ref->as_string();
@@ -57,6 +57,7 @@ class Explainer {
     return schema;
   }
 
+  // The same, but also descends to the elements of lists and maps.
   const Value& element_schema(const Value& schema) const {
     const Value& s = resolve(schema);
     if (s.has("items")) return element_schema(s["items"]);

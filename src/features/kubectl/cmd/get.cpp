@@ -15,7 +15,7 @@ using api::Value;
 using api::metav1::Table;
 using api::metav1::WatchEvent;
 
-constexpr const char* kTable = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
+constexpr const char* kAcceptTable = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
 
 std::string query_of(const Request& r) {
   http::Query query;
@@ -160,7 +160,8 @@ Task<Result<int>> print_documents(Session* s, std::vector<NamedResource> names) 
       continue;
     }
     const std::string version = api::metav1::TypeMeta(*document).api_version();
-    for (Value item : (*document)["items"].items()) {
+    for (const auto listed : api::metav1::PartialObjectMetadataList(*document).items()) {
+      Value item = listed.json();
       api::edit<api::metav1::TypeMeta>(item).set_api_version(version).set_kind(n.resource->kind);
       items.push_back(std::move(item));
     }
@@ -168,12 +169,16 @@ Task<Result<int>> print_documents(Session* s, std::vector<NamedResource> names) 
   SKIFF_CO_CHECK(sort_by(s->request.options.text("sort-by"), items, false));
   const bool single_object = names.size() == 1 && !names[0].name.empty();
   if (single_object && items.empty()) co_return exit_code;
-  Value output = Value::object({{"apiVersion", "v1"}, {"kind", "List"}});
+  Value output;
   if (single_object) {
     output = std::move(items.front());
   } else {
-    output.set("items", Value::array(std::move(items)));
-    output.set("metadata", Value::object({{"resourceVersion", ""}}));
+    const auto list = api::edit<api::metav1::PartialObjectMetadataList>(output);
+    list.set_api_version("v1").set_kind("List").items().reset();
+    for (Value& item : items) {
+      list.items().add(api::Document<api::metav1::PartialObjectMetadata>(std::move(item)));
+    }
+    list.metadata().set_resource_version("");
   }
   SKIFF_CO_TRY(const std::string text,
                render(s->request.output, output, s->request.options.enabled("show-managed-fields"),
@@ -193,7 +198,7 @@ struct WatchOutput {
 void print_event(Session* s, const api::Resource& resource, Value event, WatchOutput* out) {
   const Request& r = s->request;
   const std::string type = WatchEvent(event).type();
-  Value& object = event.member("object");
+  Value object = WatchEvent(event).object();
   const auto definitions = Table(object).column_definitions();
   if (!definitions.empty()) out->column_definitions = definitions.json();
   if (type == "BOOKMARK" || std::exchange(out->skips_next, false)) return;
@@ -205,6 +210,7 @@ void print_event(Session* s, const api::Resource& resource, Value event, WatchOu
     if (!show_managed_fields)
       api::edit<api::metav1::PartialObjectMetadata>(object).metadata().clear_managed_fields();
     const bool print_event_itself = events && r.output != "name";
+    if (print_event_itself) api::edit<WatchEvent>(event).set_object(object);
     const auto text =
         render(r.output, print_event_itself ? event : object, show_managed_fields, header);
     if (!text) return s->report_error(text.error());
@@ -235,7 +241,7 @@ Task<Result<int>> watch_changes(Session* s, NamedResource named, std::string rev
   http::ClientRequest request;
   named.name.clear();
   request.url = client::path_of(s->ref_of(named)) + "?" + query.to_string();
-  request.headers.add("Accept", prints_documents(s->request.output) ? "application/json" : kTable);
+  request.headers.add("Accept", prints_documents(s->request.output) ? "application/json" : kAcceptTable);
   SKIFF_CO_TRY(auto stream, co_await s->client.stream(std::move(request)));
   if (stream->status() >= 400) {
     SKIFF_CO_TRY(const std::string body, co_await stream->read_all(1U << 20U));
@@ -286,7 +292,7 @@ Task<Result<PrintedTables>> print_tables(Session* s, std::vector<NamedResource> 
     std::fputs(format_table(std::exchange(rows, {}), &out.widths).c_str(), stdout);
   };
   for (const NamedResource& n : names) {
-    Result<Value> table = co_await fetch(s, n, kTable);
+    Result<Value> table = co_await fetch(s, n, kAcceptTable);
     if (!table) {
       if (s->request.ignore_not_found && table.error().code == Code::not_found) continue;
       if (n.name.empty() || names.size() == 1) co_return table.error();
@@ -297,7 +303,9 @@ Task<Result<PrintedTables>> print_tables(Session* s, std::vector<NamedResource> 
     out.revision = Table(*table).metadata().resource_version();
     if (Table(*table).rows().empty()) continue;
     const std::string& by = s->request.options.text("sort-by");
-    SKIFF_CO_CHECK(sort_by(by, table->member("rows").mutable_items(), true));
+    Value sorted = Table(*table).rows().json();
+    SKIFF_CO_CHECK(sort_by(by, sorted.mutable_items(), true));
+    api::edit<Table>(*table).set_rows(api::ListView<api::metav1::TableRow>(sorted));
     const bool header = !s->request.no_headers && n.resource != last;
     if (last != nullptr && n.resource != last) {
       flush();
@@ -320,12 +328,12 @@ Task<Result<int>> print_and_watch(Session* s, NamedResource named) {
   std::string revision;
   if (!named.name.empty()) {
     // The object's own revision may be too old to watch from.
-    const Result<Value> current = co_await fetch(s, named, kTable);
+    const Result<Value> current = co_await fetch(s, named, kAcceptTable);
     const bool absent = !current && current.error().code == Code::not_found;
     if (!current && !(absent && r.ignore_not_found)) co_return current.error();
     out.skips_next = watch_only && !absent;
   } else if (watch_only) {
-    SKIFF_CO_TRY(const Value current, co_await fetch(s, named, kTable));
+    SKIFF_CO_TRY(const Value current, co_await fetch(s, named, kAcceptTable));
     revision = Table(current).metadata().resource_version();
   } else if (!prints_documents(r.output) && !r.options.enabled("output-watch-events")) {
     const std::vector<NamedResource> names(1, named);

@@ -142,9 +142,9 @@ Task<Result<int>> set_schedulable(Session* s, bool schedulable) {
       std::printf("node/%s already %s\n", node.ref.name.c_str(), operation.c_str());
       continue;
     }
-    // A merge patch removes a field by setting it to null, which an editor cannot do.
-    Value patch = Value::object();
-    patch.member("spec").set("unschedulable", schedulable ? Value() : Value(true));
+    Value next = node.object->root();
+    api::edit<api::corev1::Node>(next).spec().set_unschedulable(api::omit_empty(!schedulable));
+    Value patch = api::create_merge_patch(node.object->root(), next);
     SKIFF_CO_CHECK(
         co_await patch_and_print(s, node, api::PatchType::merge, std::move(patch), operation));
   }
@@ -194,8 +194,11 @@ Task<Result<int>> run_taint(Session* s) {
       added |= !exists;
       modified |= exists;
     }
-    Value patch = Value::object();
-    patch.member("spec").set("taints", taints.empty() ? Value() : Value::array(std::move(taints)));
+    Value next = node.object->root();
+    const auto spec = api::edit<api::corev1::Node>(next).spec();
+    spec.clear_taints();
+    for (const Value& taint : taints) spec.taints().add(api::corev1::Taint(taint));
+    Value patch = api::create_merge_patch(node.object->root(), next);
     const std::string operation = added ? "tainted" : modified ? "modified" : "untainted";
     SKIFF_CO_CHECK(
         co_await patch_and_print(s, node, api::PatchType::merge, std::move(patch), operation));

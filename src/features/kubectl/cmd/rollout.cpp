@@ -241,8 +241,11 @@ Task<Result<int>> patch_rollout(Session* s, NamedResource named, std::string sub
     const auto metadata = api::edit<appsv1::Deployment>(patch).spec().template_().metadata();
     metadata.annotations().set("kubectl.kubernetes.io/restartedAt",
                                format_time(s->env.clock->wall()));
+  } else if (subcommand == "pause") {
+    api::edit<appsv1::Deployment>(patch).spec().set_paused(true);
   } else {
-    patch.member("spec").set("paused", subcommand == "pause" ? Value(true) : Value());
+    // A merge patch removes a field by setting it to null, which an editor cannot do.
+    patch.member("spec").set("paused", Value());
   }
   const client::Ref ref = s->ref_of(*named.resource, named.name);
   SKIFF_CO_CHECK(co_await s->client.patch(ref, api::PatchType::merge, std::move(patch)));

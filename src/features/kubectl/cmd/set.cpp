@@ -99,11 +99,11 @@ PodSpecPatch change_environment(corev1::PodSpec pod, const std::vector<std::stri
 Result<PodSpecPatch> change_resources(corev1::PodSpec pod, const Request& r) {
   api::Document<corev1::ResourceRequirements> resources;
   if (const std::string& text = r.options.text("limits"); !text.empty()) {
-    SKIFF_TRY(const Value limits, parse_labels(text));
+    SKIFF_TRY(const Value limits, parse_key_values(text));
     resources.edit().set_limits(api::MapView<Value>(limits));
   }
   if (const std::string& text = r.options.text("requests"); !text.empty()) {
-    SKIFF_TRY(const Value requests, parse_labels(text));
+    SKIFF_TRY(const Value requests, parse_key_values(text));
     resources.edit().set_requests(api::MapView<Value>(requests));
   }
   if (resources.json().empty())

@@ -69,7 +69,7 @@ std::string debug_container_name(const Session& s) {
 // The KEY=VALUE pairs of a flag that may be repeated.
 Result<Value> parse_pairs(const Options& o, const char* flag) {
   if (o.list(flag).empty()) return Value();
-  return parse_labels(join(o.list(flag), ","));
+  return parse_key_values(join(o.list(flag), ","));
 }
 
 void apply_profile(ContainerEditor container, const std::string& profile, bool on_node) {

@@ -11,7 +11,7 @@
 
 namespace skiff::kubectl::gotemplate {
 
-// A value during execution. Never a null pointer; it may point into the document.
+// A value during execution. It may point into the document.
 using Datum = std::shared_ptr<const api::Value>;
 inline Datum datum(api::Value value) { return std::make_shared<api::Value>(std::move(value)); }
 

@@ -1,4 +1,4 @@
-// Tests tables, ages, -o formats, and the wire formats of exec and cp.
+// Tests tables and -o formats.
 #include "output.hpp"
 
 #include <catch2/catch_test_macros.hpp>
