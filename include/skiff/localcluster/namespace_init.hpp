@@ -47,7 +47,7 @@ inline constexpr const char* kHostLoopbackAddress = "169.254.41.2";
 //   to supervisor   ready + descriptors    listeners for egress TCP, DNS over TCP and DNS over UDP,
 //                                          and the packet socket of syn_gate.hpp
 //                   socket tcp|udp + descriptor
-//                   ended NAME             the machine's node failed
+//                   ended NAME             the machine has exited, or failed to start
 //                   failed WHY             the namespace init could not start
 struct InitMessage {
   std::vector<std::string> fields;

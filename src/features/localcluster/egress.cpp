@@ -60,7 +60,7 @@ EgressProxy::EgressProxy(Env env, const InitClient& init_client, const PortForwa
 EgressProxy::~EgressProxy() = default;
 
 void EgressProxy::start() {
-  tasks_.spawn("handshakes", watch_handshakes());
+  tasks_.spawn("handshakes", receive_syns());
   tasks_.spawn("expired handshakes", expire_handshakes());
   tasks_.spawn("connections out", accept(&connections_, false));
   tasks_.spawn("DNS over TCP", accept(&tcp_queries_, true));
@@ -78,7 +78,7 @@ void EgressProxy::allow_host_ports(const std::vector<std::string>& ports) {
   for (const auto& port : ports) host_ports_.insert(parse_integer<std::uint16_t>(port).value_or(0));
 }
 
-Task<void> EgressProxy::watch_handshakes() {
+Task<void> EgressProxy::receive_syns() {
   for (;;) {
     SynGate::Syn syn = co_await gate_.next();
     if (stopping_) co_return;

@@ -24,7 +24,7 @@ class EgressProxy {
   Task<void> stop();  // before the destructor
   // Sets the ports of the host's loopback interface that new connections to kHostName may reach.
   void allow_host_ports(const std::vector<std::string>& ports);
-  // Leads the nodes' pulls from these ports of the host to the cluster's own registry.
+  // Redirects the nodes' pulls from these ports of the host to the cluster's own registry.
   void alias_registry(std::vector<std::string> ports) { registry_aliases_ = std::move(ports); }
 
  private:
@@ -36,7 +36,7 @@ class EgressProxy {
     Shares::Lease lease;
   };
 
-  Task<void> watch_handshakes();
+  Task<void> receive_syns();
   Task<void> complete_handshake(SynGate::Syn syn, Shares::Lease lease);
   Task<void> expire_handshakes();
   Task<std::optional<TcpSocket>> connect_outside(asio::ip::tcp::endpoint to);

@@ -1,6 +1,6 @@
 // Makes names mean in a local cluster what they mean on the host. A name that leads to the host's
 // loopback interface resolves to kHostAddress, where the cluster's forwarded ports are too, so an
-// Ingress has one URL for browsers and pods. All functions read small files of the host.
+// Ingress has one URL for browsers and pods. Most functions block on files of the host.
 #pragma once
 
 #include <filesystem>

@@ -17,7 +17,7 @@ namespace skiff::localcluster {
 class InitClient {
  public:
   // Owns the namespace init process and its channel. `on_exit` receives the name of a machine that
-  // failed, or "" when the whole cluster has ended.
+  // has exited, or "" when the whole cluster has ended.
   InitClient(Env env, InitProcess init, std::function<void(const std::string& name)> on_exit);
   ~InitClient();
 

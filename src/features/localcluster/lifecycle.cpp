@@ -118,8 +118,8 @@ bool has_context_in(const cli::LocalCluster& cluster, const std::string& kubecon
           std::ranges::any_of(settings->contexts, is_same_file, &cli::AddedContext::kubeconfig));
 }
 
-// Under sudo, the invoking user's clusters are found too.
-bool is_of_invoking_user(const cli::LocalCluster& cluster) {
+// Whether this runs under sudo, and the cluster belongs to the invoking user instead of root.
+bool belongs_to_sudo_user(const cli::LocalCluster& cluster) {
   if (!cli::sudo_user()) return false;
   struct stat status {};
   if (::stat(cluster.directory().c_str(), &status) == 0 && status.st_uid != 0) return true;
@@ -131,7 +131,7 @@ bool is_of_invoking_user(const cli::LocalCluster& cluster) {
 Result<cli::LocalCluster> only_candidate(const std::string& kubeconfig) {
   std::vector<cli::LocalCluster> found = cli::LocalCluster::all();
   std::erase_if(found, [&](const cli::LocalCluster& c) {
-    return is_of_invoking_user(c) || (!kubeconfig.empty() && !has_context_in(c, kubeconfig));
+    return belongs_to_sudo_user(c) || (!kubeconfig.empty() && !has_context_in(c, kubeconfig));
   });
   const auto current = cli::ClusterSelector{"", "", kubeconfig, ""}.select_local();
   // Either there is none, or the user may mean a cluster of root.
@@ -186,7 +186,7 @@ Result<Selection> parse_clusters(const char* command, const std::vector<std::str
   if (all && !names.empty()) return bad_request("--all cannot be combined with cluster names");
   if (all) {
     out.clusters = cli::LocalCluster::all();
-    if (removes) std::erase_if(out.clusters, is_of_invoking_user);
+    if (removes) std::erase_if(out.clusters, belongs_to_sudo_user);
     return out;
   }
   if (action == LifecycleAction::start && names.size() > 1) {
@@ -217,7 +217,7 @@ Result<void> confirm_down(const Selection& selection) {
   std::vector<std::string> targets;
   for (const cli::LocalCluster& cluster : selection.clusters) {
     const std::string target = "the cluster \"" + cluster.name() + "\" in " + cluster.directory();
-    if (is_of_invoking_user(cluster)) {
+    if (belongs_to_sudo_user(cluster)) {
       return Error{Code::forbidden,
                    target + " does not belong to root; run this command without sudo"};
     }

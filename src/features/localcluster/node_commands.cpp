@@ -186,8 +186,8 @@ Result<int> run_node_command(std::vector<std::string> args) {
   });
 }
 
-// Shows `text` at `path`, in this process's mount namespace.
-Result<void> cover_file(const cli::LocalCluster& cluster, const std::string& path,
+// Bind-mounts a file with `text` over `path`, in this process's mount namespace.
+Result<void> mount_text_over(const cli::LocalCluster& cluster, const std::string& path,
                         const std::string& text) {
   const std::string source = cluster.file("connect/" + path.substr(path.rfind('/') + 1));
   if (const auto present = files::read(source); !present || *present != text) {
@@ -212,7 +212,7 @@ Result<void> use_cluster_dns(const cli::LocalCluster& cluster) {
     resolver += "nameserver " + server + "\n";
   if (::unshare(CLONE_NEWNS) != 0 || ::mount("none", "/", nullptr, MS_REC | MS_SLAVE, nullptr) != 0)
     return errno_error(errno, "failed to create a mount namespace");
-  SKIFF_CHECK(cover_file(cluster, "/etc/resolv.conf", resolver));
+  SKIFF_CHECK(mount_text_over(cluster, "/etc/resolv.conf", resolver));
   // systemd-resolved and mDNS would answer from outside the cluster.
   const Result<std::string> sources = files::read("/etc/nsswitch.conf");
   if (!sources) return {};
@@ -220,7 +220,7 @@ Result<void> use_cluster_dns(const cli::LocalCluster& cluster) {
   for (const auto& line : split_nonempty<std::string>(*sources, "\n")) {
     if (!trim(line).starts_with("hosts")) text += line + "\n";
   }
-  return cover_file(cluster, "/etc/nsswitch.conf", text);
+  return mount_text_over(cluster, "/etc/nsswitch.conf", text);
 }
 
 Result<int> run_connect(std::vector<std::string> args) {

@@ -70,8 +70,8 @@ PortPlan ports_of_pod(const api::Value& object) {
   return plan;
 }
 
-// Gateways are custom resources, which have no typed views. Those of other controllers are exposed
-// by a Service, which takes precedence.
+// Gateways are unstructured here, because their views belong to the optional ingress feature. Those
+// of other controllers are exposed by a Service, which takes precedence.
 PortPlan ports_of_gateway(const api::Value& gateway) {
   PortPlan plan;
   for (const api::Value& listener : gateway["spec"]["listeners"].items()) {

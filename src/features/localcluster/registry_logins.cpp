@@ -53,7 +53,7 @@ std::vector<std::string> login_files() {
 }
 
 // Fails with not_found if the helper runs but returns no login.
-Result<runtime::RegistryAuth> ask_credential_helper(const std::string& helper,
+Result<runtime::RegistryAuth> run_credential_helper(const std::string& helper,
                                                     const std::string& server) {
   const std::string name = "docker-credential-" + helper;
   // env looks for the helper in the PATH that it is given.
@@ -94,7 +94,7 @@ Result<std::vector<runtime::RegistryAuth>> logins_in_file(const std::string& pat
   std::string helper = helpers[helpers.has(server) ? server : image.registry].as_string();
   if (helper.empty()) helper = (*config)["credsStore"].as_string();
   if (helper.empty()) return out;
-  const Result<runtime::RegistryAuth> login = ask_credential_helper(helper, server);
+  const Result<runtime::RegistryAuth> login = run_credential_helper(helper, server);
   if (login) out.insert(out.begin(), *login);
   if (!login && login.error().code != Code::not_found && out.empty()) return login.error();
   return out;

@@ -59,7 +59,7 @@ Result<std::unique_ptr<sys::Cgroups>> open_cgroups(const cli::LocalCluster& clus
 }
 
 // Creates `group`, and returns the files to which a machine writes "0" to join it.
-Result<std::vector<std::string>> cgroup_join_files(sys::Cgroups* groups, const std::string& group) {
+Result<std::vector<std::string>> create_node_cgroup(sys::Cgroups* groups, const std::string& group) {
   std::vector<std::string> files;
   if (groups == nullptr) return files;
   SKIFF_CHECK(groups->create(group));
@@ -129,7 +129,7 @@ class Supervisor {
     SKIFF_CO_CHECK(update_node_resolv_conf(cluster_));
     tasks_.spawn("search domains", follow_search_domains());
     SKIFF_CO_CHECK(start_server());
-    tasks_.spawn("nodes", add_nodes());
+    tasks_.spawn("nodes", manage_nodes());
     tasks_.spawn("signals", wait_for_signals());
     tasks_.spawn("memory trimming", process::trim_memory(&clock_));
     co_return Result<void>();
@@ -137,7 +137,7 @@ class Supervisor {
 
   Result<void> open_ports() {
     const std::pair wanted(settings_.port, settings_.registry_port);
-    // The API server gives way to the registry, unless its own port is fixed.
+    // The registry chooses its port first, unless that of the API server is fixed.
     if (choice_.fixed_port) choice_.avoided.push_back(std::to_string(settings_.port));
     SKIFF_CHECK(listen_on_free_port(settings_.registry_port, choice_.fixed_registry_port,
                                     [this] { return start_registry(); }));
@@ -194,7 +194,7 @@ class Supervisor {
 
   Result<void> start_machine(int number, const std::vector<std::string>& flags) {
     const std::string name = cli::node_name(number);
-    SKIFF_TRY(const auto groups, cgroup_join_files(groups_, name));
+    SKIFF_TRY(const auto groups, create_node_cgroup(groups_, name));
     if (const NodeSize size = size_of_node(settings_, number);
         groups_ != nullptr && !size.empty()) {
       SKIFF_CHECK(groups_->set_limits(name, node_limits(size, groups_->layout())));
@@ -261,7 +261,7 @@ class Supervisor {
     }
   }
 
-  Task<void> add_nodes() {
+  Task<void> manage_nodes() {
     co_await connect();
     if (exiting_) co_return;  // tasks that start now would not be cancelled
     service_proxy_.start(tasks_, *client_);
@@ -367,7 +367,7 @@ Result<int> run_supervisor(const cli::LocalCluster& cluster, const std::string& 
   SKIFF_TRY(const std::string program, install_program(cluster, executable));
   SKIFF_TRY(const cli::LocalClusterSettings settings, cluster.settings());
   SKIFF_TRY(const auto groups, open_cgroups(cluster));
-  // Before anything here has a thread.
+  // This forks, so it must precede the first thread.
   SKIFF_TRY(const InitProcess init, start_init(find_id_mappings()));
   int exit_code = 0;
   {

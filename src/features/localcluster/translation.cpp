@@ -366,15 +366,15 @@ std::optional<std::pair<ForeignCommand, ForeignArguments>> parse_foreign_command
 }
 
 // The names of the hidden commands. After the name of a tool, its own command follows.
-constexpr std::string_view kForeignWords[] = {
+constexpr std::string_view kForeignCommandNames[] = {
     "kind",       "k3d",      "minikube", "addons",     "cluster", "create", "dashboard", "delete",
     "docker-env", "get",      "ip",       "kubeconfig", "list",    "load",   "logs",      "mount",
     "profile",    "registry", "service",  "ssh",        "tunnel",  "unpause"};
-constexpr std::size_t kToolNames = 3;
+constexpr std::size_t kToolNameCount = 3;
 
 int print_translation(std::size_t word, std::vector<std::string> words) {
-  const std::string name(kForeignWords[word]);
-  if (word >= kToolNames) words.insert(words.begin(), name);
+  const std::string name(kForeignCommandNames[word]);
+  if (word >= kToolNameCount) words.insert(words.begin(), name);
   std::string text = "skiff --help lists the commands";
   if (auto found = parse_foreign_command(words)) {
     text = translate_arguments(found->first, std::move(found->second));
@@ -392,7 +392,7 @@ int foreign_command_main(std::vector<std::string> args) {
 
 template <std::size_t... Words>
 std::vector<Feature::Command> make_foreign_commands(std::index_sequence<Words...>) {
-  return {Feature::Command{std::string(kForeignWords[Words]), foreign_command_main<Words>}...};
+  return {Feature::Command{std::string(kForeignCommandNames[Words]), foreign_command_main<Words>}...};
 }
 
 }  // namespace
@@ -421,7 +421,7 @@ Error with_translation(Error error, const std::string& command, const cli::Flags
 }
 
 std::vector<Feature::Command> foreign_commands() {
-  return make_foreign_commands(std::make_index_sequence<std::size(kForeignWords)>());
+  return make_foreign_commands(std::make_index_sequence<std::size(kForeignCommandNames)>());
 }
 
 }  // namespace skiff::localcluster

@@ -61,7 +61,7 @@ Result<pid_t> start_supervisor(const cli::LocalCluster& cluster, const PortChoic
   for (const std::string& flag : ports.to_flags()) command.push_back(flag);
   std::vector<char*> argv(command.size() + 1);
   for (std::size_t i = 0; i < command.size(); ++i) argv[i] = command[i].data();
-  // The cluster inherits only the proxy settings from this shell.
+  // The cluster inherits only the proxy settings and login_variables() from this shell.
   if (const auto saved = process::save_proxy_environment(cluster.file("proxy.env")); !saved) {
     std::fprintf(stderr, "warning: ignoring the proxy: %s\n", saved.error().message.c_str());
   }
@@ -348,7 +348,7 @@ Result<void> discard_cluster(const cli::LocalCluster& cluster) {
   return remove_cluster(cluster);
 }
 
-// Takes back the settings of a failed command, except for what a running cluster depends on.
+// Reverts the settings of a failed command, except for what a running cluster depends on.
 Result<void> restore_settings(const cli::LocalCluster& cluster, cli::LocalClusterSettings before) {
   const pid_t supervisor = cluster.supervisor();
   if (supervisor == 0) return cluster.save(before);

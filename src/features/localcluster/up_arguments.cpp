@@ -76,9 +76,9 @@ void add_up_flags(cli::Flags& f, UpArguments& a, ServerShortcuts& server) {
   f.add("help", &a.help, "", "show this help", 'h');
 }
 
-// Resolves the paths in `a` against the working directory, and puts `server_args` below its server
-// flags.
-Result<void> resolve_paths(UpArguments& a, const cli::Flags& flags,
+// Resolves the paths in `a` against the working directory, records which flags were given, and adds
+// `server_args` to its server flags. Those that it already has take precedence.
+Result<void> normalize_arguments(UpArguments& a, const cli::Flags& flags,
                            std::vector<std::string> server_args) {
   std::error_code ec;
   const auto absolute = [&](const std::string& path) {
@@ -130,7 +130,7 @@ Result<void> load_cluster_file(UpArguments& a, cli::Flags& flags, bool has_name_
   const fs::path before = fs::current_path(ec);
   fs::current_path(fs::absolute(a.file, ec).parent_path(), ec);
   if (ec) return errno_error(ec.value(), "failed to enter the directory of " + a.file);
-  const Result<void> resolved = resolve_paths(a, flags, std::move(server_args));
+  const Result<void> resolved = normalize_arguments(a, flags, std::move(server_args));
   fs::current_path(before, ec);
   return resolved;
 }
@@ -238,7 +238,7 @@ Result<UpArguments> parse_up_arguments(std::vector<std::string> args) {
   }
   if (names.size() > 1) return bad_request("unexpected argument \"" + names[1] + "\"");
   if (!names.empty()) a.name = names.front();
-  SKIFF_CHECK(resolve_paths(a, flags, std::move(server_args)));
+  SKIFF_CHECK(normalize_arguments(a, flags, std::move(server_args)));
   if (!a.file.empty()) SKIFF_CHECK(load_cluster_file(a, flags, !names.empty()));
   SKIFF_CHECK(check_values(a.values));
   SKIFF_TRY(a.values.share_home, cli::parse_home_sharing(a.share_home));

@@ -13,7 +13,7 @@ struct CopiedSettings {
   std::vector<std::string> omitted;  // flags of the original, without their values
 };
 
-// For a copy beside the original: without the host ports, output files and tokens of that.
+// For a copy beside the original: without the original's host ports, output files and tokens.
 CopiedSettings settings_for_clone(const cli::LocalClusterSettings& original);
 
 // For a file: without the files, ports and registry logins of the host. `original` is untrusted.

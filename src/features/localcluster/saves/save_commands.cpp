@@ -102,7 +102,7 @@ Result<SavedCluster> stage_copy_of(const cli::LocalCluster& cluster, const Stagi
   SKIFF_TRY(SavedCluster saved, SavedCluster::read(cluster.file(kSaveDirectory)));
   std::printf("Copying \"%s\" as it was saved at %s.\n", cluster.name().c_str(),
               format_time(saved.time).c_str());
-  SKIFF_CHECK(saved.branch(staging.file(kStagedSave)));
+  SKIFF_CHECK(saved.share_into(staging.file(kStagedSave)));
   return saved;
 }
 
@@ -200,7 +200,7 @@ Result<PodNames> replace_with_save(const cli::LocalCluster& cluster, const Stagi
   SKIFF_CHECK(check_nothing_is_mounted(cluster));
   const std::string staged = staging.file(kStagedCluster);
   SKIFF_CHECK(saved.restore_files(staged));
-  SKIFF_CHECK(saved.branch(staging.file(kStagedSave)));
+  SKIFF_CHECK(saved.share_into(staging.file(kStagedSave)));
   SKIFF_CHECK(cli::LocalCluster::at(staged).save(settings_after_reset(current, saved.settings)));
   SKIFF_CHECK(stop_supervisor(cluster, SIGINT));  // its data is discarded
   const auto replace = [&]() -> Result<PodNames> {

@@ -143,7 +143,7 @@ Result<void> SavedCluster::write() const {
   return files::write_private(directory + "/" + kSaveRecordFile, api::to_json(record) + "\n");
 }
 
-Result<void> SavedCluster::branch(const std::string& to) {
+Result<void> SavedCluster::share_into(const std::string& to) {
   const auto all = [](const sys::TreeEntry&) { return sys::Transfer::share; };
   SKIFF_CHECK(run_as_cluster_root([&] { return sys::copy_tree(directory, to, all); }));
   directory = to;

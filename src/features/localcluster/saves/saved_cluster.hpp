@@ -31,8 +31,9 @@ struct SavedCluster {
   static Result<SavedCluster> read(const std::string& directory);
   // Stores the members in `directory`.
   Result<void> write() const;
-  // Continues in the new directory `to`, which shares the files. Call write() to complete it.
-  Result<void> branch(const std::string& to);
+  // Copies the save to the new directory `to`, sharing its files, and sets `directory` to that.
+  // Call write() after changing other members.
+  Result<void> share_into(const std::string& to);
 
   // The two steps that make `staged` the directory of a stopped cluster, apart from its settings.
   Result<void> restore_files(const std::string& staged) const;

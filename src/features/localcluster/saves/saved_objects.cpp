@@ -95,7 +95,7 @@ PodNames mark_as_restarted(backup::ClusterState& state, const cli::LocalClusterS
     }
     for (const auto container : status.container_statuses().items()) container.set_ready(false);
   });
-  // Or each operator would wait for the Lease of its previous process to expire.
+  // Otherwise each operator would wait for the Lease of its previous process to expire.
   using api::coordinationv1::Lease;
   backup::edit_objects<Lease>(state, [](api::Document<Lease>& lease) {
     if (lease->key().ns == "kube-node-lease" || lease->spec().holder_identity().empty()) return;
