@@ -54,7 +54,7 @@ Task<void> read_metrics(Env env, std::string data_dir, std::string* out) {
   if (response && response->status == 200) *out = std::move(response->body);
 }
 
-std::optional<store::WriteSummary> read_writes(const std::string& data_dir) {
+std::optional<store::WriteSummary> fetch_write_summary(const std::string& data_dir) {
   std::string text;
   run_standalone([&](Env env) { return read_metrics(env, data_dir, &text); });
   if (text.empty()) return std::nullopt;
@@ -63,8 +63,8 @@ std::optional<store::WriteSummary> read_writes(const std::string& data_dir) {
 
 // Startup writes a burst of data, so an early daily estimate would be misleading.
 bool has_daily_estimate(const store::WriteSummary& writes) {
-  constexpr std::uint64_t kHoursOfADay = 24;
-  return writes.per_day > 0 && writes.per_day <= kHoursOfADay * writes.bytes;
+  constexpr std::uint64_t kHoursPerDay = 24;
+  return writes.per_day > 0 && writes.per_day <= kHoursPerDay * writes.bytes;
 }
 
 api::Value describe_writes(const store::WriteSummary& writes) {
@@ -77,7 +77,7 @@ api::Value describe_writes(const store::WriteSummary& writes) {
 }
 
 void print_writes(const std::string& data_dir) {
-  const auto summary = read_writes(data_dir);
+  const auto summary = fetch_write_summary(data_dir);
   if (!summary) {
     std::printf("\nNo server is running on %s, so disk write statistics are unavailable.\n",
                 data_dir.c_str());
@@ -149,13 +149,13 @@ api::Value check_container() {
   return out;
 }
 
-Task<void> ask_cri_runtime(Env env, std::string socket, Result<std::string>* out) {
+Task<void> query_cri_version(Env env, std::string socket, Result<std::string>* out) {
   *out = co_await runtime::check_remote_runtime(env, socket);
 }
 
 api::Value check_cri_runtime(const std::string& socket) {
   Result<std::string> version = std::string();
-  run_standalone([&](Env env) { return ask_cri_runtime(env, socket, &version); });
+  run_standalone([&](Env env) { return query_cri_version(env, socket, &version); });
   return describe_finding({"CRI runtime", version.has_value(),
                            version ? *version + " is ready; skiff status starts a container in it"
                                    : version.error().message,
@@ -257,7 +257,7 @@ int check_main(std::vector<std::string> args) {
   const bool may_run = !target->local || target->local->require_running();
   api::Value document = output.json() ? api::Value::object() : api::Value();
   if (output.json() && may_run) {
-    if (const auto writes = read_writes(target->data_dir))
+    if (const auto writes = fetch_write_summary(target->data_dir))
       document.set("writes", describe_writes(*writes));
   }
   const int code =

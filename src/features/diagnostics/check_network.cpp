@@ -117,7 +117,7 @@ Objects<corev1::Pod> selected_pods(const Cluster& cluster, corev1::Service servi
 }
 
 // Returns why a Service has no ready endpoints, or "" if it has some or needs none.
-std::string failure_of(const Cluster& cluster, corev1::Service service) {
+std::string no_endpoints_reason(const Cluster& cluster, corev1::Service service) {
   const auto selector = service.spec().selector();
   if (service.spec().type() == corev1::ServiceType::kExternalName) return "";
   if (has_ready_endpoints(cluster, service)) return "";
@@ -138,7 +138,7 @@ void report_ingress(const Cluster& cluster, networkingv1::Ingress ingress, Check
         failure = "its resource backend is not a Service";
       } else if (!service) {
         failure = "there is no Service " + name;
-      } else if (const std::string reason = failure_of(cluster, *service); !reason.empty()) {
+      } else if (const std::string reason = no_endpoints_reason(cluster, *service); !reason.empty()) {
         failure = "Service " + name + " has no ready endpoints: " + reason;
       }
     }
@@ -217,7 +217,7 @@ void report_cluster(const Cluster& cluster, CheckResults& results) {
   }
   report_encryption(cluster, results);
   for (const auto& service : cluster.services) {
-    const std::string reason = failure_of(cluster, *service);
+    const std::string reason = no_endpoints_reason(cluster, *service);
     const std::string subject = "Service " + service->key().to_string();
     results.report(reason.empty(),
                    reason.empty() ? subject + " has endpoints" : subject + ": " + reason);
@@ -274,7 +274,7 @@ void report_path(const Cluster& cluster, const std::string& from, const std::str
   Objects<corev1::Pod> targets;
   if (service) {
     targets = selected_pods(cluster, *service);
-    const std::string reason = failure_of(cluster, *service);
+    const std::string reason = no_endpoints_reason(cluster, *service);
     if (!reason.empty())
       results.report(false, "Service " + service->key().to_string() + ": " + reason);
   } else if (const auto pod = find_object(cluster.pods, destination.ns, destination.name)) {

@@ -27,7 +27,7 @@ struct Finding {
   std::string detail;
 };
 
-struct Probe {
+struct CheckContext {
   Env env;
   std::string data_dir;
   client::HttpClient* client = nullptr;
@@ -35,7 +35,7 @@ struct Probe {
   Value encryption;
 };
 
-using Check = Task<Finding> (*)(const Probe* probe);
+using Check = Task<Finding> (*)(const CheckContext* context);
 
 struct Control {
   const char* id;
@@ -61,14 +61,14 @@ Finding check_file(const std::string& path, mode_t limit) {
   return evaluate((mode & ~limit) == 0, path + " has mode " + text);
 }
 
-Task<Finding> data_directory(const Probe* p) { co_return check_file(p->data_dir, 0700); }
-Task<Finding> admin_config(const Probe* p) {
-  co_return check_file(p->data_dir + "/kubeconfig", 0600);
+Task<Finding> data_directory(const CheckContext* context) { co_return check_file(context->data_dir, 0700); }
+Task<Finding> admin_config(const CheckContext* context) {
+  co_return check_file(context->data_dir + "/kubeconfig", 0600);
 }
-Task<Finding> ca_key(const Probe* p) { co_return check_file(p->data_dir + "/pki/ca.key", 0600); }
-Task<Finding> pki_directory(const Probe* p) { co_return check_file(p->data_dir + "/pki", 0700); }
-Task<Finding> audit_logging(const Probe* p) {
-  const bool on = p->metrics.find("apiserver_audit_event_total") != std::string::npos;
+Task<Finding> ca_key(const CheckContext* context) { co_return check_file(context->data_dir + "/pki/ca.key", 0600); }
+Task<Finding> pki_directory(const CheckContext* context) { co_return check_file(context->data_dir + "/pki", 0700); }
+Task<Finding> audit_logging(const CheckContext* context) {
+  const bool on = context->metrics.find("apiserver_audit_event_total") != std::string::npos;
   co_return evaluate(
       on, on ? "audit logging is enabled" : "audit logging is disabled by --audit-log-path none");
 }
@@ -86,33 +86,33 @@ Task<int> request_anonymously(Env env, std::string url) {
   co_return response ? response->status : 0;
 }
 
-std::string host_of(const Probe* p) {
-  const auto url = http::Url::parse(p->client->access().server);
+std::string host_of(const CheckContext* context) {
+  const auto url = http::Url::parse(context->client->access().server);
   return url ? url->host : "127.0.0.1";
 }
 
-Task<Finding> anonymous_api(const Probe* p) {
+Task<Finding> anonymous_api(const CheckContext* context) {
   const int status =
-      co_await request_anonymously(p->env, p->client->access().server + "/api/v1/secrets");
+      co_await request_anonymously(context->env, context->client->access().server + "/api/v1/secrets");
   co_return evaluate(status == 401 || status == 403,
                      "an anonymous request returns " + std::to_string(status));
 }
 
-Task<Finding> anonymous_kubelet(const Probe* p) {
-  const int status = co_await request_anonymously(p->env, "https://" + host_of(p) + ":10250/pods");
+Task<Finding> anonymous_kubelet(const CheckContext* context) {
+  const int status = co_await request_anonymously(context->env, "https://" + host_of(context) + ":10250/pods");
   if (status == 0)
     co_return Finding{CheckStatus::not_applicable, "no kubelet is listening on port 10250"};
   co_return evaluate(status == 401 || status == 403,
                      "an anonymous request returns " + std::to_string(status));
 }
 
-Task<Finding> read_only_port(const Probe* p) {
-  const int status = co_await request_anonymously(p->env, "http://" + host_of(p) + ":10255/pods");
+Task<Finding> read_only_port(const CheckContext* context) {
+  const int status = co_await request_anonymously(context->env, "http://" + host_of(context) + ":10255/pods");
   co_return evaluate(status == 0, status == 0 ? "port 10255 is closed" : "port 10255 is open");
 }
 
-Task<Finding> profiling(const Probe* p) {
-  const auto response = co_await cli::get_json(p->client, "/debug/pprof/");
+Task<Finding> profiling(const CheckContext* context) {
+  const auto response = co_await cli::get_json(context->client, "/debug/pprof/");
   if (!response && response.error().code != Code::not_found)
     co_return Finding{CheckStatus::fail, response.error().message};
   co_return evaluate(!response, response ? "profiling is enabled" : "profiling is disabled");
@@ -135,36 +135,36 @@ Task<Result<bool>> is_allowed(client::HttpClient* client, std::string user, std:
   co_return response->status().allowed();
 }
 
-Task<Finding> rbac_enabled(const Probe* p) {
+Task<Finding> rbac_enabled(const CheckContext* context) {
   const auto allowed =
-      co_await is_allowed(p->client, "nobody", "system:authenticated", "get", "secrets");
+      co_await is_allowed(context->client, "nobody", "system:authenticated", "get", "secrets");
   if (!allowed) co_return Finding{CheckStatus::fail, allowed.error().message};
   co_return evaluate(!*allowed, *allowed ? "a user without a role can read Secrets"
                                          : "a user without a role cannot read Secrets");
 }
 
-Task<Finding> nodes_restricted(const Probe* p) {
+Task<Finding> nodes_restricted(const CheckContext* context) {
   const auto allowed =
-      co_await is_allowed(p->client, "system:node:skiff-check", "system:nodes", "get", "secrets");
+      co_await is_allowed(context->client, "system:node:skiff-check", "system:nodes", "get", "secrets");
   if (!allowed) co_return Finding{CheckStatus::fail, allowed.error().message};
   co_return evaluate(!*allowed, *allowed ? "a node can read Secrets that its pods do not use"
                                          : "a node can only read Secrets that its pods use");
 }
 
-Task<Finding> secrets_encrypted(const Probe* p) {
-  const std::string& kinds = p->encryption["kinds"].as_string();
+Task<Finding> secrets_encrypted(const CheckContext* context) {
+  const std::string& kinds = context->encryption["kinds"].as_string();
   const bool passed = kinds.find("secrets") != std::string::npos;
   co_return evaluate(passed, passed ? kinds + " encrypted at rest, AES-256-GCM"
                                     : "Secrets are stored unencrypted");
 }
 
-Task<Finding> namespace_admission_enabled(const Probe* p) {
+Task<Finding> namespace_admission_enabled(const CheckContext* context) {
   const client::Ref at{"", "v1", "configmaps", "skiff-check-security-nowhere"};
   api::Document<api::corev1::ConfigMap> document;
   document.edit().metadata().set_name("a");
   client::WriteOptions options;
   options.dry_run = true;
-  const auto created = co_await p->client->create(at, std::move(document).release(), options);
+  const auto created = co_await context->client->create(at, std::move(document).release(), options);
   if (!created && created.error().code != Code::not_found)
     co_return Finding{CheckStatus::fail, created.error().message};
   co_return evaluate(!created, created ? "objects can be created in nonexistent namespaces"
@@ -218,8 +218,8 @@ const Control kControls[] = {
      "? certificates rotate automatically; set seccompDefault: true in --kubelet-config"},
 };
 
-Task<Finding> run_check(const Control* control, const Probe* probe) {
-  if (control->check != nullptr) co_return co_await control->check(probe);
+Task<Finding> run_check(const Control* control, const CheckContext* context) {
+  if (control->check != nullptr) co_return co_await control->check(context);
   const std::string reason = control->reason;
   if (reason.starts_with("? ")) co_return Finding{CheckStatus::manual, reason.substr(2)};
   co_return Finding{CheckStatus::not_applicable, reason};
@@ -227,18 +227,18 @@ Task<Finding> run_check(const Control* control, const Probe* probe) {
 
 Task<Result<void>> check_controls(Env env, std::string data_dir, bool json) {
   SKIFF_CO_TRY(const auto client, co_await cli::make_admin_client(env, data_dir));
-  Probe probe{env, data_dir, client.get(), "", Value()};
+  CheckContext context{env, data_dir, client.get(), "", Value()};
   http::ClientRequest request;
   request.url = "/metrics";
   const auto metrics = co_await client->request(std::move(request));
   if (!metrics) co_return metrics.error();
-  probe.metrics = metrics->body;
+  context.metrics = metrics->body;
   const auto encryption = co_await cli::get_json(client.get(), "/skiff/v1/encryption");
-  if (encryption) probe.encryption = *encryption;
+  if (encryption) context.encryption = *encryption;
   std::size_t failed = 0;
   Value checks = Value::array();
   for (const Control& control : kControls) {
-    const Finding finding = co_await run_check(&control, &probe);
+    const Finding finding = co_await run_check(&control, &context);
     const char* label = finding.status == CheckStatus::pass             ? "ok"
                         : finding.status == CheckStatus::fail           ? "FAIL"
                         : finding.status == CheckStatus::not_applicable ? "-"

@@ -11,8 +11,10 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/batch.hpp"
+#include "skiff/api/views/common.hpp"
 #include "skiff/api/views/networking.hpp"
 #include "skiff/api/views/policy.hpp"
+#include "skiff/ingress/views/gateway.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/quoting.hpp"
 #include "skiff/kubectl/session.hpp"
@@ -72,9 +74,13 @@ class StatusCheck {
     if (r.is("", "nodes")) return;  // machine_warnings() has the rules
     check_webhooks(related);
     // The kind is not known here. The Gateway API has conditions for each parent and listener.
-    check_conditions(object_["status"]);
-    for (const char* part : {"parents", "listeners"}) {
-      for (const Value& status : object_["status"][part].items()) check_conditions(status);
+    const auto status = api::commonv1::Object(object_).status();
+    check_conditions(status.conditions());
+    for (const auto parent : api::gatewayv1::RouteStatus(status.json()).parents()) {
+      check_conditions(parent.conditions());
+    }
+    for (const auto listener : api::gatewayv1::GatewayStatus(status.json()).listeners()) {
+      check_conditions(listener.conditions());
     }
   }
 
@@ -232,8 +238,8 @@ class StatusCheck {
     return std::ranges::any_of(declared_ports(pod), [&](auto port) { return port.name() == name; });
   }
 
-  void check_conditions(const Value& status) {
-    for (const auto condition : api::ListView<api::metav1::Condition>(status["conditions"])) {
+  void check_conditions(api::ListView<api::metav1::Condition> conditions) {
+    for (const auto condition : conditions) {
       const std::span<const std::string_view> unhealthy = kUnhealthyConditions;
       const std::span<const std::string_view> healthy = kHealthyConditions;
       const auto problems = condition.status() == "True" ? unhealthy : healthy;

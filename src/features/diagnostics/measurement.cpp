@@ -20,8 +20,8 @@ namespace {
 
 // Nodes probe each other within groups, which are tested one after another.
 constexpr std::size_t kMaxGroupSize = 16, kMaxTestedNodes = 256;
-// What a node may take for a request, beyond the timeout of the probes.
-constexpr Duration kNodeAllowance = 10s;
+// The time that a node has for a request, in addition to the timeout of the probes.
+constexpr Duration kNodeTimeoutMargin = 10s;
 
 Task<Result<ApiAddresses>> read_api_addresses(client::HttpClient* client) {
   const api::NamespacedName key{"default", "kubernetes"};
@@ -91,12 +91,12 @@ class GroupTest {
     request.method = method;
     request.url = client::path_of(client::resources::kNodes.at("", nodes_[node].name)) +
                   "/proxy/test-pods" + suffix;
-    request.timeout = kNodeAllowance + timeout_;
+    request.timeout = kNodeTimeoutMargin + timeout_;
     request.body = std::move(body);
     SKIFF_CO_TRY(const auto response, co_await client_.request(std::move(request)));
     if (response.status == 200) co_return api::parse_json(response.body);
     Error error = client::error_from_response(response.status, response.body);
-    // The API server sends a Status, and the node a sentence.
+    // The API server sends a Status, and the node plain text.
     if (response.headers.get("Content-Type").starts_with("text/plain")) {
       error.message = trim(response.body.substr(0, 1000));
     }

@@ -3,6 +3,7 @@
 #include <set>
 
 #include "ingress_backends.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/selector.hpp"
@@ -14,6 +15,8 @@
 namespace skiff::diagnostics {
 namespace {
 
+using api::metav1::PartialObjectMetadataList;
+
 // Filters lists, which must be passed with owners before their dependents.
 class RelatedObjects {
  public:
@@ -23,18 +26,18 @@ class RelatedObjects {
   template <class T, class Predicate>
   api::Value keep(const api::Value& list, Predicate also) {
     if (list.is_null()) return list;
-    api::Value items = api::Value::array();
-    for (const api::Value& json : list["items"].items()) {
-      const T item(json);
+    api::Value out;
+    const auto items = api::edit<PartialObjectMetadataList>(out).items();
+    items.reset();
+    for (const auto object : PartialObjectMetadataList(list).items()) {
+      const T item(object.json());
       const bool owned = std::ranges::any_of(item.metadata().owner_references(), [&](auto owner) {
         return uids_.contains(owner.uid());
       });
       if (!owned && !uids_.contains(item.uid()) && !also(item)) continue;
       uids_.insert(item.uid());
-      items.push_back(json);
+      items.add(object);
     }
-    api::Value out = api::Value::object();
-    out.set("items", std::move(items));
     return out;
   }
   api::Value keep(const api::Value& list) {
@@ -59,7 +62,8 @@ class RelatedObjects {
         current.push_back(job.json());
       }
     }
-    jobs.set("items", std::move(current));
+    api::edit<PartialObjectMetadataList>(jobs).set_items(
+        api::ListView<api::metav1::PartialObjectMetadata>(current));
   }
 
  private:

@@ -7,6 +7,7 @@
 
 #include "commands.hpp"
 #include "probe_timeout_flag.hpp"
+#include "skiff/api/editors/core.hpp"
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/cli/output_flag.hpp"
@@ -179,7 +180,8 @@ Task<Result<void>> show_agent_status(Env env, StatusArguments arguments, std::st
     error.message += process::unreachable_advice(client->access().server, node.error());
     co_return error;
   }
-  const api::Value nodes = api::Value::object({{"items", api::Value::array({(*node)->root()})}});
+  api::Value nodes;
+  api::edit<api::corev1::NodeList>(nodes).items().add(api::corev1::Node((*node)->root()));
   const std::vector<Measurement> untested{{Measurement::Outcome::unknown,
                                            "to test this node's containers and network, and for "
                                            "the whole cluster, run skiff status on a server"}};

@@ -154,10 +154,10 @@ Value report_document(const WhyReport& report) {
   return out;
 }
 
-Task<Result<Subject>> find_subject(kubectl::Session* session, std::vector<std::string> words) {
-  if (words.size() == 1 && words[0].find('/') == std::string::npos)
-    words.insert(words.begin(), "pod");
-  SKIFF_CO_TRY(const auto names, co_await kubectl::find_names(session, words));
+Task<Result<Subject>> find_subject(kubectl::Session* session, std::vector<std::string> arguments) {
+  if (arguments.size() == 1 && arguments[0].find('/') == std::string::npos)
+    arguments.insert(arguments.begin(), "pod");
+  SKIFF_CO_TRY(const auto names, co_await kubectl::find_names(session, arguments));
   if (names.size() != 1) co_return bad_request("specify one object: TYPE NAME, TYPE/NAME or POD");
   const client::Ref ref = session->ref_of(names[0]);
   SKIFF_CO_TRY(const client::ObjectPtr object, co_await session->client.get(ref));
@@ -185,9 +185,9 @@ Task<std::string> last_event_of(client::HttpClient* client, const Subject* subje
   co_return message;
 }
 
-// Adds a warning for each TLS Secret that the subject, if it is an Ingress, names in vain. A user
-// who may not read Secrets gets none.
-Task<void> check_certificates(client::HttpClient* client, const Subject* subject,
+// Adds a warning for each TLS Secret that does not exist, if the subject is an Ingress. A user who
+// may not read Secrets gets none.
+Task<void> check_tls_secrets(client::HttpClient* client, const Subject* subject,
                               WhyReport* report) {
   if (!subject->resource->is("networking.k8s.io", "ingresses")) co_return;
   const api::networkingv1::Ingress ingress(subject->object);
@@ -204,8 +204,9 @@ Task<void> check_certificates(client::HttpClient* client, const Subject* subject
   }
 }
 
-// The pod whose scheduling is of interest: one without a node, or the subject if it has no problem.
-std::optional<api::NamespacedName> pod_to_schedule(const Subject& subject, const Workloads& related,
+// The pod whose scheduling is of interest: one without a node, or with `include_scheduled` the
+// subject.
+std::optional<api::NamespacedName> pod_to_explain(const Subject& subject, const Workloads& related,
                                                    bool include_scheduled) {
   for (const auto pod : api::corev1::PodList(related.pods).items()) {
     const bool waits =
@@ -234,7 +235,7 @@ Task<Result<WhyReport>> explain_subject(kubectl::Session* session, const Subject
   report.subject = kubectl::display_name(*subject->resource, object.name()) +
                    (object.ns().empty() ? "" : " in " + object.ns());
   report.warnings = explain_health(*subject, related, nodes ? *nodes : Value());
-  co_await check_certificates(client, subject, &report);
+  co_await check_tls_secrets(client, subject, &report);
   const bool lacks_cause = report.warnings.size() <= 1;  // the first is usually only the symptom
   if (lacks_cause) {
     report.last_event = co_await last_event_of(client, subject, report.warnings.empty());
@@ -244,7 +245,7 @@ Task<Result<WhyReport>> explain_subject(kubectl::Session* session, const Subject
   };
   if (std::ranges::any_of(report.warnings, repeats_event)) report.last_event.clear();
   const auto pod =
-      pod_to_schedule(*subject, related, report.warnings.empty() || arguments->all_nodes);
+      pod_to_explain(*subject, related, report.warnings.empty() || arguments->all_nodes);
   if (!pod || !nodes) co_return report;
   report.pod = *pod;
   Result<Explanation> scheduling =
