@@ -144,7 +144,7 @@ Task<void> drop_forbidden_changes(RouteCall* call, std::vector<StoredChange>* ch
   std::erase_if(*changes, [&](const StoredChange& c) { return !allowed[c.resource.get()]; });
 }
 
-// Requests take turns at `read_mutex`, because each may read a large share of the available memory
+// `read_mutex` serializes requests, because each may read a large share of the available memory
 // from the log.
 Task<Result<void>> serve_history(registry::Registry* registry, Mutex* read_mutex, RouteCall* call) {
   const http::Query& q = call->request().query;

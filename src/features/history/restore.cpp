@@ -8,6 +8,7 @@
 
 #include "diff.hpp"
 #include "skiff/api/editors/batch.hpp"
+#include "skiff/api/editors/common.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/views.hpp"
@@ -123,13 +124,14 @@ void copy_cluster_ips(Value& doc, const Value& live) {
 // The same for the token in the data of a Secret. A Secret without data gets no token.
 void copy_token(Value& doc, const Value& live) {
   constexpr const char* kToken = "token";
-  Value& data = doc.member("data");
+  Value data = corev1::Secret(doc).data().json();
   if (!data.is_object()) return;
   if (const auto current = corev1::Secret(live).data(); current.contains(kToken)) {
     data.set(kToken, current[kToken]);
   } else {
     data.erase(kToken);
   }
+  api::edit<corev1::Secret>(doc).set_data(api::MapView<std::string>(data));
 }
 
 // The token is valid only with the UIDs of this Secret and its ServiceAccount. A controller fills
@@ -195,7 +197,7 @@ Value document_for_update(const Resource& r, const Value& earlier, const Value& 
   copy_binding(r, doc, live);
   if (is_token_secret(r, earlier)) copy_token(doc, live);
   restore_managers(doc, earlier, live);
-  if (const Value* status = live.find("status")) doc.set("status", *status);
+  api::edit<api::commonv1::Object>(doc).set_status(if_set(api::commonv1::Object(live).status()));
   return doc;
 }
 
@@ -293,7 +295,7 @@ class Comparison {
     return live == nullptr || (is_terminating(*live) && !is_terminating(earlier)) ||
            !equal_in_restorable_fields(*earlier.resource, earlier.object, live->object);
   }
-  // Requires differs(was).
+  // Requires differs(earlier).
   std::optional<Omission> omission(const ResourceObject& earlier) const {
     if (is_derived(earlier)) return Omission::derived;
     const ResourceObject* live = current(earlier);

@@ -35,7 +35,7 @@ api::Value document_for_update(const api::Resource& resource, const api::Value& 
 // Returns `earlier` for recreation, without identity, status, owners and server-assigned fields.
 api::Value document_for_create(const api::Resource& resource, const api::Value& earlier);
 
-// Whether writing `earlier` over `live` would change a field that an undo restores.
+// Whether `earlier` and `live` agree in every field that an undo restores.
 bool equal_in_restorable_fields(const api::Resource& resource, const api::Value& earlier,
                                 const api::Value& live);
 

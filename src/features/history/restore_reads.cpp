@@ -76,8 +76,8 @@ Task<Result<ObjectSet>> read_objects(Session* s, UndoScope scope, std::int64_t r
       if (!out.error) out.error = list.error();
       continue;
     }
-    for (const api::Value& item : (*list)["items"].items()) {
-      ResourceObject d{kind, item};
+    for (const auto item : api::metav1::PartialObjectMetadataList(*list).items()) {
+      ResourceObject d{kind, item.json()};
       const auto type = api::edit<api::metav1::TypeMeta>(d.object);
       type.set_api_version(api::metav1::TypeMeta(*list).api_version()).set_kind(kind->kind);
       out.objects.push_back(std::move(d));

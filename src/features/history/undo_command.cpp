@@ -21,7 +21,7 @@ namespace {
 using api::ObjectView;
 using api::Value;
 
-std::string compacted_error(std::int64_t revision, std::int64_t compacted) {
+std::string compacted_message(std::int64_t revision, std::int64_t compacted) {
   return "revision " + std::to_string(revision) + " has been compacted: the oldest that can be " +
          "restored is " + std::to_string(compacted) +
          " (raise --history and --history-bytes on the server to retain more)";
@@ -32,7 +32,7 @@ Task<Error> unreadable_revision(Session* s, std::int64_t revision) {
   auto reading = read_document(s, "/skiff/v1/store");
   const Result<Value> store = co_await std::move(reading);
   const std::int64_t oldest = store ? (*store)["compacted"].as_int() : 0;
-  if (revision < oldest) co_return bad_request(compacted_error(revision, oldest));
+  if (revision < oldest) co_return bad_request(compacted_message(revision, oldest));
   co_return bad_request(
       "failed to read revision " + std::to_string(revision) +
       ": it has been compacted, or you lack permission for the history subresource");
@@ -281,7 +281,7 @@ Task<Result<EarlierState>> find_earlier_state(Session* s, NamedResource named, U
   SKIFF_CO_TRY(const History h, co_await fetch_history(s, named, all));
   SKIFF_CO_TRY(const Change c, change_to_revert(named, h, options.steps));
   const Value& earlier = c.verb == "deleted" && c.previous.is_null() ? c.object : c.previous;
-  if (earlier.is_null()) co_return bad_request(compacted_error(c.revision - 1, h.compacted));
+  if (earlier.is_null()) co_return bad_request(compacted_message(c.revision - 1, h.compacted));
   co_return EarlierState{{&r, earlier}, c.revision - 1};
 }
 
@@ -426,7 +426,7 @@ Task<Result<UndoOptions>> resolve_time(Session* s, UndoOptions options, NamedRes
   co_return options;
 }
 
-Task<Result<UndoReport>> undo_arguments(Session* s, UndoOptions options) {
+Task<Result<UndoReport>> undo_requested(Session* s, UndoOptions options) {
   if (options.to_revision < 0) {
     co_return Error{Code::bad_request,
                     "--to-revision: expected a revision number from skiff history"};
@@ -458,7 +458,7 @@ Task<Result<UndoReport>> undo_arguments(Session* s, UndoOptions options) {
 }  // namespace
 
 Task<Result<int>> run_undo(Session* s, UndoOptions options) {
-  SKIFF_CO_TRY(const UndoReport report, co_await undo_arguments(s, options));
+  SKIFF_CO_TRY(const UndoReport report, co_await undo_requested(s, options));
   for (const std::string& rejection : report.rejections) {
     std::fprintf(stderr, "error: %s\n", rejection.c_str());
   }
@@ -482,7 +482,7 @@ Task<Result<UndoReport>> undo(Env env, client::ClusterAccess access, UndoRequest
   if (!undo_request.resource.empty())
     request.arguments = {undo_request.resource, undo_request.name};
   Session session(env, std::move(access), std::move(request));
-  co_return co_await undo_arguments(&session, options);
+  co_return co_await undo_requested(&session, options);
 }
 
 }  // namespace skiff::history
