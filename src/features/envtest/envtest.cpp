@@ -35,9 +35,9 @@ int fail_program(const char* program, const std::string& message) {
 
 // --- etcd
 
-class Etcd final : public http::Handler {
+class FakeEtcd final : public http::Handler {
  public:
-  explicit Etcd(std::string directory) : directory_(std::move(directory)) {}
+  explicit FakeEtcd(std::string directory) : directory_(std::move(directory)) {}
 
   Task<void> handle(http::Request request, http::Exchange& exchange) override {
     http::Response response =
@@ -57,7 +57,7 @@ class Etcd final : public http::Handler {
 
 Task<Result<void>> serve_etcd(Env env, std::string url, std::string directory) {
   SKIFF_CO_TRY(const http::Url at, http::Url::parse(url));
-  Etcd etcd(std::move(directory));
+  FakeEtcd etcd(std::move(directory));
   http::ServerOptions options;
   options.address = at.host == "localhost" ? "127.0.0.1" : at.host;
   options.port = at.port;
@@ -149,7 +149,7 @@ Result<std::string> release_of_directory(const fs::path& program) {
 
 // Test suites pass gates that were meant for kube-apiserver, so those that skiff cannot switch are
 // left out with a warning.
-Result<void> check_flags(const ApiFlags& a, process::ServerOptions& o) {
+Result<void> resolve_version_and_gates(const ApiFlags& a, process::ServerOptions& o) {
   if (a.etcd_servers.empty()) return Error{Code::bad_request, "--etcd-servers must be specified"};
   if (o.emulated_version.empty()) {
     SKIFF_TRY(o.emulated_version, release_of_directory(program_invocation_name));
@@ -193,13 +193,13 @@ Result<void> choose_store(const ApiFlags& a, process::ServerOptions& o) {
     o.history = "1h";
   } else {
     o.data_dir = directory + "/kube-apiserver";
-    o.durability = "relaxed";  // the machine's crash would be the test's end anyway
+    o.durability = "relaxed";  // a machine crash would end the test anyway
     o.history = "24h";
   }
   return {};
 }
 
-// --- the directory
+// --- skiff envtest
 
 Result<void> link_to(const fs::path& target, const fs::path& link) {
   std::error_code ec;
@@ -306,13 +306,13 @@ int kube_apiserver_main(std::vector<std::string> args) {
     std::printf("skiff envtest's kube-apiserver\n\n%s", flags.help().c_str());
     return 0;
   }
-  Result<void> valid = check_flags(a, o);
+  Result<void> valid = resolve_version_and_gates(a, o);
   if (valid) valid = choose_store(a, o);
   if (!valid) return fail_program("kube-apiserver", valid.error().message);
   o.provided.certificate = a.certificate.empty() ? a.cert_dir + "/apiserver.crt" : a.certificate;
   o.provided.key = a.key.empty() ? a.cert_dir + "/apiserver.key" : a.key;
   if (::access(o.provided.certificate.c_str(), R_OK) != 0)
-    o.provided.certificate.clear();  // our own
+    o.provided.certificate.clear();  // the server then issues one
   o.api_only = true;
   o.disable = {"scheduler", "kubelet", "network", "proxy", "dns", "helm"};
   o.node_name = "envtest";
