@@ -81,7 +81,7 @@ class HelmController final : public controllers::LoopController {
   Task<Result<Outcome>> install(ObjectPtr chart);
   Task<Result<Outcome>> uninstall(ObjectPtr chart);
   Task<Result<bool>> has_release(const api::Object* chart);
-  Task<Result<void>> create_job(ObjectPtr chart, HelmInstall plan, Outcome* outcome);
+  Task<Result<void>> create_job(ObjectPtr chart, HelmJobPlan plan, Outcome* outcome);
   Task<Result<Outcome>> set_finalizer(ObjectPtr chart, bool desired);
   Task<Result<void>> clean_up(const api::Object* chart);
 
@@ -181,7 +181,7 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
     outcome.requeue_after = kMaxRetryDelay;
     co_return outcome;
   }
-  HelmInstall plan = plan_install(**resolved, overrides, secrets, settings_);
+  HelmJobPlan plan = plan_install(**resolved, overrides, secrets, settings_);
   const Ptr<Job> job = jobs_.get(chart->ns(), install_job_name(view_of(*chart)));
   if (job && !belongs_to(*job.object(), *chart)) {
     event(*chart, "Warning", "JobConflict",
@@ -221,7 +221,7 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
   co_return outcome;
 }
 
-Task<Result<void>> HelmController::create_job(ObjectPtr chart, HelmInstall plan, Outcome* outcome) {
+Task<Result<void>> HelmController::create_job(ObjectPtr chart, HelmJobPlan plan, Outcome* outcome) {
   client::WriteOptions options;
   options.field_manager = kHelmController;
   options.force = true;
@@ -281,13 +281,13 @@ Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
   }
   const Ptr<Job> job = jobs_.get(chart->ns(), uninstall_job_name(view_of(*chart)));
   const bool done = api::is_condition_true(*job, "Complete");
-  SKIFF_CO_TRY(const bool released, co_await has_release(chart.get()));
-  if (done || (!job && !released)) {
+  SKIFF_CO_TRY(const bool release_exists, co_await has_release(chart.get()));
+  if (done || (!job && !release_exists)) {
     SKIFF_CO_CHECK(co_await clean_up(chart.get()));
     co_return co_await set_finalizer(chart, false);
   }
   if (job) co_return outcome;
-  HelmInstall plan = plan_uninstall(*chart, settings_);
+  HelmJobPlan plan = plan_uninstall(*chart, settings_);
   const Result<void> created = co_await create_job(chart, std::move(plan), &outcome);
   // Deleting the namespace also deletes the release's objects in it.
   if (!created && has_cause(created.error(), "NamespaceTerminating"))

@@ -372,11 +372,11 @@ std::vector<std::string> helm_watched_secrets(HelmChart chart, HelmChartConfig c
   return out;
 }
 
-HelmInstall plan_install(const api::Object& chart, HelmChartConfig config,
+HelmJobPlan plan_install(const api::Object& chart, HelmChartConfig config,
                          const HelmSecrets& secrets, const HelmSettings& settings) {
   const HelmChart view = view_of(chart);
   const HelmChartSpec spec = view.spec();
-  HelmInstall out;
+  HelmJobPlan out;
   Values values(chart);
   values.add(spec, "0", "HelmChart");
   values.add(config.spec(), "1", "HelmChartConfig");
@@ -406,8 +406,8 @@ HelmInstall plan_install(const api::Object& chart, HelmChartConfig config,
   return out;
 }
 
-HelmInstall plan_uninstall(const api::Object& chart, const HelmSettings& settings) {
-  HelmInstall out;
+HelmJobPlan plan_uninstall(const api::Object& chart, const HelmSettings& settings) {
+  HelmJobPlan out;
   Document<corev1::PodTemplateSpec> pod = pod_template(view_of(chart), settings);
   const auto container = helm_container(pod.edit().spec());
   container.args().add("delete");

@@ -23,10 +23,10 @@ inline HelmChart view_of(const api::Object& chart) { return HelmChart(chart.root
 inline constexpr const char* kHelmHash = "helmcharts.helm.cattle.io/configHash";
 inline constexpr const char* kHelmChartLabel = "helmcharts.helm.cattle.io/chart";
 
-// Secrets that spec.valuesSecrets of the chart and of its config name, as far as they exist.
+// Secrets that spec.valuesSecrets of the chart and of its config name, if they exist.
 using HelmSecrets = std::vector<api::Ptr<api::corev1::Secret>>;
 
-struct HelmInstall {
+struct HelmJobPlan {
   std::string hash;  // hash of all of helm's inputs
   std::vector<Value>
       dependencies;  // the Job's dependencies: values, chart, ServiceAccount and RBAC
@@ -35,14 +35,14 @@ struct HelmInstall {
 
 // Returns "" if this controller manages the chart, else the reason why not.
 std::string unmanaged_reason(HelmChart chart);
-// Names of Secrets whose changes are to reach the release.
+// Names of Secrets whose changes upgrade the release.
 std::vector<std::string> helm_watched_secrets(HelmChart chart, HelmChartConfig config);
 
 // `config`: the HelmChartConfig of the same name, which need not be set.
-HelmInstall plan_install(const api::Object& chart, HelmChartConfig config,
+HelmJobPlan plan_install(const api::Object& chart, HelmChartConfig config,
                          const HelmSecrets& secrets, const HelmSettings& settings);
 // Returns the uninstall Job of a terminating chart, with its dependencies.
-HelmInstall plan_uninstall(const api::Object& chart, const HelmSettings& settings);
+HelmJobPlan plan_uninstall(const api::Object& chart, const HelmSettings& settings);
 
 std::string install_job_name(HelmChart chart);
 std::string uninstall_job_name(HelmChart chart);

@@ -20,18 +20,18 @@ api::ObjectPtr chart(const std::string& spec, const std::string& metadata = "") 
 const HelmChartConfig kNoConfig = api::absent<HelmChartConfig>();
 const HelmSettings kSettings{"example/helm:1", {{"HTTP_PROXY", "http://proxy"}}};
 
-const Value& container(const HelmInstall& plan) {
+const Value& container(const HelmJobPlan& plan) {
   return plan.job.json()["spec"]["template"]["spec"]["containers"][std::size_t{0}];
 }
 
-std::string variable(const HelmInstall& plan, const std::string& name) {
+std::string variable(const HelmJobPlan& plan, const std::string& name) {
   for (const Value& v : container(plan)["env"].items()) {
     if (v["name"].as_string() == name) return v["value"].as_string();
   }
   return "-";
 }
 
-const Value& dependencies(const HelmInstall& plan, const std::string& kind) {
+const Value& dependency_of_kind(const HelmJobPlan& plan, const std::string& kind) {
   static const Value none;
   for (const Value& v : plan.dependencies) {
     if (v["kind"].as_string() == kind) return v;
@@ -47,14 +47,14 @@ TEST_CASE("a proxy's password is only in a Secret of kube-system") {
   elsewhere.member("metadata").set("namespace", "shop");
   const auto tenant = api::Object::make(std::move(elsewhere));
 
-  const HelmInstall trusted = plan_install(*system, kNoConfig, {}, settings);
+  const HelmJobPlan trusted = plan_install(*system, kNoConfig, {}, settings);
   CHECK(api::to_json(trusted.job.json()).find("canary") == std::string::npos);
-  CHECK(dependencies(trusted, "Secret")["data"]["HTTPS_PROXY"].as_string() == base64_encode(url));
-  for (const HelmInstall& plan :
+  CHECK(dependency_of_kind(trusted, "Secret")["data"]["HTTPS_PROXY"].as_string() == base64_encode(url));
+  for (const HelmJobPlan& plan :
        {plan_install(*tenant, kNoConfig, {}, settings), plan_uninstall(*tenant, settings),
         plan_uninstall(*system, settings)}) {
     CHECK(variable(plan, "HTTPS_PROXY") == "http://proxy:3128");
-    CHECK(dependencies(plan, "Secret")["data"].empty());
+    CHECK(dependency_of_kind(plan, "Secret")["data"].empty());
   }
 }
 
@@ -64,7 +64,7 @@ TEST_CASE("a HelmChart produces the Job that its image expects") {
       "  targetNamespace: monitoring\n  createNamespace: true\n"
       "  set: {b: 3, a: \"x,y\", live: \"true\"}\n"
       "  valuesContent: |\n    image: {tag: master}\n");
-  const HelmInstall plan = plan_install(*c, kNoConfig, {}, kSettings);
+  const HelmJobPlan plan = plan_install(*c, kNoConfig, {}, kSettings);
   CHECK(api::to_json(container(plan)["args"]) ==
         R"(["install","--namespace","monitoring","--create-namespace","--version","1.2.3",)"
         R"("--set-string","a=x\\,y","--set","b=3","--set","live=true"])");
@@ -73,9 +73,9 @@ TEST_CASE("a HelmChart produces the Job that its image expects") {
   CHECK(variable(plan, "TARGET_NAMESPACE") == "monitoring");
   CHECK(variable(plan, "FAILURE_POLICY") == "reinstall");
   CHECK(variable(plan, "HTTP_PROXY") == "http://proxy");
-  const Value& values = dependencies(plan, "Secret")["data"];
+  const Value& values = dependency_of_kind(plan, "Secret")["data"];
   CHECK(*base64_decode(values["HelmChartValuesContent"].as_string()) == "image: {tag: master}\n");
-  CHECK(dependencies(plan, "ClusterRoleBinding")["subjects"][std::size_t{0}]["name"].as_string() ==
+  CHECK(dependency_of_kind(plan, "ClusterRoleBinding")["subjects"][std::size_t{0}]["name"].as_string() ==
         "helm-web");
   CHECK(plan.job.json()["metadata"]["name"].as_string() == "helm-install-web");
 }
@@ -85,7 +85,7 @@ TEST_CASE("HelmChartConfig values and failure policy override the chart's") {
   const Value config = *api::parse_yaml(
       "spec: {valuesContent: 'a: 2', values: {b: 1}, failurePolicy: abort, valuesSecrets: [{name: "
       "s, keys: [k1, k2]}]}");
-  const HelmInstall plan = plan_install(*c, HelmChartConfig(config), {}, kSettings);
+  const HelmJobPlan plan = plan_install(*c, HelmChartConfig(config), {}, kSettings);
   CHECK(variable(plan, "FAILURE_POLICY") == "abort");
   std::vector<std::string> paths;
   for (const Value& volume : plan.job.json()["spec"]["template"]["spec"]["volumes"].items()) {
@@ -120,10 +120,10 @@ TEST_CASE("only release-relevant fields change a HelmChart's hash") {
 
 TEST_CASE("uninstall Jobs have no owner, so that foreground deletion cannot deadlock") {
   const auto c = chart("  chart: x\n", ", deletionTimestamp: \"2026-01-01T00:00:00Z\"");
-  const HelmInstall plan = plan_uninstall(*c, kSettings);
+  const HelmJobPlan plan = plan_uninstall(*c, kSettings);
   CHECK(api::to_json(container(plan)["args"]) == R"(["delete"])");
   CHECK_FALSE(plan.job.json()["metadata"].has("ownerReferences"));
-  CHECK_FALSE(dependencies(plan, "ServiceAccount")["metadata"].has("ownerReferences"));
+  CHECK_FALSE(dependency_of_kind(plan, "ServiceAccount")["metadata"].has("ownerReferences"));
 }
 
 TEST_CASE("HelmCharts managed by another controller are skipped") {
