@@ -9,6 +9,7 @@
 #include <filesystem>
 #include <set>
 
+#include "skiff/api/editors/common.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
@@ -44,7 +45,7 @@ std::string addon_name(const fs::path& path) {
 }
 
 // Takes a read lease (fcntl(2)), which makes new writers wait until the descriptor is closed. Fails
-// if the file is open for writing. Succeeds without a lease where there are none.
+// if the file is open for writing. Succeeds without a lease if the file system grants none.
 Result<UniqueFd> exclude_writers(const fs::path& path) {
   UniqueFd file(::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
   struct statfs system {};
@@ -86,13 +87,12 @@ int apply_order(const Value& document) {
   return kind == "CustomResourceDefinition" ? 1 : 2;
 }
 
-Result<void> add(Value document, std::size_t number, std::vector<Value>& out) {
+Result<void> add_objects(Value document, std::size_t number, std::vector<Value>& out) {
   const PartialObjectMetadata object(document);
   const std::string& kind = object.kind();
-  if (kind.ends_with("List") && document["items"].is_array()) {
-    for (Value& item : document.member("items").mutable_items()) {
-      SKIFF_CHECK(add(std::move(item), number, out));
-    }
+  const auto items = api::metav1::PartialObjectMetadataList(document).items();
+  if (kind.ends_with("List") && items.json().is_array()) {
+    for (const auto item : items) SKIFF_CHECK(add_objects(item.json(), number, out));
     return {};
   }
   const char* missing = nullptr;
@@ -103,7 +103,7 @@ Result<void> add(Value document, std::size_t number, std::vector<Value>& out) {
     return Error{Code::bad_request, "document " + std::to_string(number) + " has no " + missing};
   }
   // Drop server-populated fields, in case the manifest was exported from a cluster.
-  document.erase("status");
+  api::edit<api::commonv1::Object>(document).clear_status();
   const auto metadata = api::edit<PartialObjectMetadata>(document).metadata();
   metadata.clear_managed_fields();
   metadata.clear_resource_version();
@@ -165,7 +165,7 @@ Result<std::vector<Value>> parse_manifest(std::string_view text) {
   SKIFF_TRY(std::vector<Value> documents, api::parse_yaml_stream(text, limits));
   std::vector<Value> out;
   for (std::size_t i = 0; i < documents.size(); ++i) {
-    SKIFF_CHECK(add(std::move(documents[i]), i + 1, out));
+    SKIFF_CHECK(add_objects(std::move(documents[i]), i + 1, out));
   }
   if (out.empty()) return Error{Code::bad_request, "the file defines no objects"};
   std::stable_sort(out.begin(), out.end(),

@@ -1,5 +1,4 @@
-// Reads and parses a manifests directory: the part of Manifests (manifests.hpp) that needs no
-// cluster.
+// Reads and parses a manifests directory: the part of ManifestController that needs no cluster.
 #pragma once
 
 #include <map>
@@ -54,7 +53,7 @@ struct ManifestObject {
 // restored or copied cluster is not mistaken for one whose files were all removed.
 class ManifestRecord {
  public:
-  // Blocking, as write() is. A file that is not there: nothing was applied.
+  // Both block. A missing or invalid file gives an empty record.
   static ManifestRecord read(const std::string& path);
   Result<void> write(const std::string& path) const;
 

@@ -287,7 +287,7 @@ Task<Result<void>> ManifestController::sync_file(const ManifestFile* file) {
     outcome = co_await std::move(apply);
     version.warnings = outcome.message;
   }
-  // An object may be on its way to a file that is still being written.
+  // An object may have been moved to a file that is still being written.
   const bool prunes =
       outcome.reason.empty() && env_.clock->now() - changed_at_ >= kPruneDelay &&
       std::ranges::all_of(versions_, [](const auto& v) { return v.second.usable(); });

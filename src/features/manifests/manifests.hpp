@@ -23,7 +23,7 @@ class ManifestController {
  public:
   struct Options {
     std::vector<std::string> directories;
-    std::string record;  // the file that remembers what was applied from here
+    std::string record;  // the path of the ManifestRecord
   };
   // `registry` outlives this, and this the group given to start().
   ManifestController(Env env, registry::Registry& registry, Options options);
@@ -69,7 +69,7 @@ class ManifestController {
   // Deletes the object if that is allowed. Returns whether it is deleted.
   Task<Result<bool>> prune(ManifestObject object);
   Task<Result<bool>> owns_storage(std::string uid);
-  // Returns true once the Addon is gone, which it is when none of its objects is left.
+  // Deletes the Addon once none of its objects is left. Returns whether it is gone.
   Task<Result<bool>> sync_missing_file(std::string name);
   Task<Result<void>> update_addon(const ManifestFile* file, Outcome outcome);
   api::ResourcePtr resource_of(const ManifestObject& object) const;
@@ -87,7 +87,7 @@ class ManifestController {
   std::map<std::string, api::Ptr<api::k3sv1::Addon>> addons_;  // by name
   std::map<std::string, Version> versions_;  // of the files that are there, by name
   std::set<std::string> desired_;            // identities of their objects
-  TimePoint changed_at_;                     // when a file last changed, came or went
+  TimePoint changed_at_;                     // when a file was last changed, added or removed
   bool crd_created_ = false;
 };
 
