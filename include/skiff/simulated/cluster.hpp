@@ -1,8 +1,8 @@
 // An embeddable control plane for tests and programs: API, controllers, scheduler and simulated
 // nodes, in memory on one event loop. It starts in milliseconds and uses no port or disk.
 //
-// Time is virtual by default: it advances only in run_for() and run_until(), as fast as the work
-// allows, and runs with the same seed are identical. Use a Cluster from one thread only.
+// Time is virtual by default: it advances only in calls that wait, such as run_for(), as fast as
+// the work allows, and runs with the same seed are identical. Use a Cluster from one thread only.
 //
 // docs/guides/embedding.md has an example.
 //

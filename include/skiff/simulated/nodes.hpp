@@ -26,11 +26,11 @@ struct DurationRange {
 struct Rule {
   std::string ns;  // "": all namespaces
   api::LabelSelector selector;
-  DurationRange starts;  // from being bound to being ready
+  DurationRange start_delay;  // from being bound to being ready
   // From ready to exit; if unset, one second for Job pods and forever for others.
-  std::optional<DurationRange> runs;
+  std::optional<DurationRange> run_time;
   int exit_code = 0;
-  double fails = 0;  // fraction of runs that exit with code 1 instead
+  double failure_rate = 0;  // fraction of runs that exit with code 1 instead
 };
 
 // Parses a rules file. The first rule that selects a pod applies:

@@ -197,7 +197,7 @@ struct Nodes::State {
     }
   }
 
-  Task<void> run_pods() {
+  Task<void> run_simulation() {
     co_await pods.wait_synced();  // until then, some addresses in use are unknown
     for (;;) {
       while (!not_ready.empty()) co_await make_nodes_ready();
@@ -267,7 +267,7 @@ Nodes::Nodes(Env env, client::Client& client, client::InformerFactory& informers
 Nodes::~Nodes() = default;
 
 void Nodes::start(TaskGroup& group) {
-  group.spawn("simulated nodes", state_->run_pods());
+  group.spawn("simulated nodes", state_->run_simulation());
   group.spawn("number of simulated nodes", state_->reconcile_count());
 }
 

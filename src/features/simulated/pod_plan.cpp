@@ -167,22 +167,22 @@ Duration time_left(Duration span, const std::string& begin, WallTime now) {
   return std::max(span - passed, Duration::zero());
 }
 
-std::optional<Step> end_of_run(Pod pod, const Rule& rule, const std::string& running_since,
+std::optional<Step> exit_step(Pod pod, const Rule& rule, const std::string& running_since,
                                WallTime now) {
-  std::optional<DurationRange> runs = rule.runs;
-  if (!runs && is_job_pod(pod)) runs = DurationRange{kJobRunTime, kJobRunTime};
-  if (!runs) return std::nullopt;
+  std::optional<DurationRange> run_time = rule.run_time;
+  if (!run_time && is_job_pod(pod)) run_time = DurationRange{kJobRunTime, kJobRunTime};
+  if (!run_time) return std::nullopt;
   const std::int64_t attempt = first_container(pod).restart_count();
-  const Duration after = time_left(pick(*runs, pod, "runs", attempt), running_since, now);
+  const Duration after = time_left(pick(*run_time, pod, "runs", attempt), running_since, now);
   constexpr std::uint64_t kParts = 1'000'000;
   const auto drawn = static_cast<double>(pod_hash(pod, "fails", attempt) % kParts) / kParts;
-  const int code = drawn < rule.fails ? 1 : rule.exit_code;
+  const int code = drawn < rule.failure_rate ? 1 : rule.exit_code;
   return Step{after, false, exited_status(pod, code, time_after(now, after))};
 }
 
 // Simulated containers exit on request. Controllers that track finished pods must see the final
 // status.
-Step end_of_deleted(Pod pod, WallTime now) {
+Step deletion_step(Pod pod, WallTime now) {
   const bool has_finalizers = !pod.metadata().finalizers().empty();
   if (!has_finalizers || api::is_pod_terminal(pod)) return {Duration::zero(), true, {}};
   return {Duration::zero(), false, exited_status(pod, kTerminated, format_time(now))};
@@ -200,10 +200,10 @@ const Rule& rule_for(const std::vector<Rule>& rules, Pod pod) {
 }
 
 std::optional<Step> next_step(Pod pod, const Rule& rule, const std::string& address, WallTime now) {
-  if (pod.deleting()) return end_of_deleted(pod, now);
+  if (pod.deleting()) return deletion_step(pod, now);
   if (api::is_pod_terminal(pod)) return std::nullopt;
   if (!pod.status().has_start_time()) {
-    const Duration after = pick(rule.starts, pod, "starts", 0);
+    const Duration after = pick(rule.start_delay, pod, "starts", 0);
     return Step{after, false, running_status(pod, address, 0, time_after(now, after))};
   }
   const auto container = first_container(pod);
@@ -219,7 +219,7 @@ std::optional<Step> next_step(Pod pod, const Rule& rule, const std::string& addr
     set_conditions(next.edit(), pod, true, format_time(now));
     return Step{Duration::zero(), false, std::move(next)};
   }
-  return end_of_run(pod, rule, container.state().running().started_at(), now);
+  return exit_step(pod, rule, container.state().running().started_at(), now);
 }
 
 }  // namespace skiff::simulated

@@ -18,7 +18,7 @@ struct SimSample {
   std::int64_t succeeded = 0;
   std::int64_t failed = 0;
   std::int64_t ready_nodes = 0;
-  double cpu = 0;  // pod requests as a fraction of ready nodes' capacity
+  double cpu = 0;  // pod requests as a fraction of ready nodes' allocatable resources
   double memory = 0;
 };
 

@@ -40,14 +40,14 @@ Result<Rule> parse_rule(const Value& document) {
     } else if (name == "selector") {
       SKIFF_TRY(out.selector, api::LabelSelector::parse(m.value.as_string()));
     } else if (name == "starts") {
-      SKIFF_TRY(out.starts, parse_duration_range(m.value.as_string()));
+      SKIFF_TRY(out.start_delay, parse_duration_range(m.value.as_string()));
     } else if (name == "runs") {
-      SKIFF_TRY(out.runs, parse_duration_range(m.value.as_string()));
+      SKIFF_TRY(out.run_time, parse_duration_range(m.value.as_string()));
     } else if (name == "exitCode") {
       if (!m.value.is_int()) return bad_request("exitCode: expected a number");
       out.exit_code = static_cast<int>(m.value.as_int());
     } else if (name == "fails") {
-      SKIFF_TRY(out.fails, parse_percentage(m.value));
+      SKIFF_TRY(out.failure_rate, parse_percentage(m.value));
     } else {
       return bad_request(
           "unknown field \"" + std::string(name) +

@@ -36,7 +36,7 @@ Result<SimEvent> parse_event(const Value& document, const std::filesystem::path&
       SKIFF_TRY(out.manifest, read_manifest(directory, m.value));
       out.text = m.value.as_string() + " is applied";
     } else if (name == "silent" || name == "back") {
-      out.kind = name == "silent" ? Kind::silent : Kind::back;
+      out.kind = name == "silent" ? Kind::node_failure : Kind::node_recovery;
       for (const Value& node : m.value.items()) out.nodes.push_back(node.as_string());
       out.text = names_of(out.nodes) + (name == "silent" ? " become unreachable" : " recover");
     } else if (name == "restart") {

@@ -9,11 +9,11 @@
 namespace skiff::simulated {
 
 struct SimEvent {
-  enum class Kind : std::uint8_t { apply, silent, back, restart };
+  enum class Kind : std::uint8_t { apply, node_failure, node_recovery, restart };
   Duration at{};
   Kind kind = Kind::apply;
   std::string manifest;            // apply: YAML
-  std::vector<std::string> nodes;  // silent, back
+  std::vector<std::string> nodes;  // node_failure, node_recovery
   std::string text;                // human-readable description
 };
 

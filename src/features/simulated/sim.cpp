@@ -118,7 +118,7 @@ Result<void> apply_event(Cluster& cluster, const SimEvent& event) {
     cluster.restart_controllers();
     return {};
   }
-  const char* value = event.kind == SimEvent::Kind::silent ? "silent" : "true";
+  const char* value = event.kind == SimEvent::Kind::node_failure ? "silent" : "true";
   for (const std::string& node : event.nodes) {
     api::Document<Node> patch;
     patch.edit().metadata().annotations().set("skiff.io/simulated", value);
