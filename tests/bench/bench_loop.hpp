@@ -34,10 +34,10 @@ struct Loop {
     return e;
   }
   template <class T>
-  static Task<void> keep(Task<T> task, std::optional<T>* out) {
+  static Task<void> store_result(Task<T> task, std::optional<T>* out) {
     *out = co_await std::move(task);
   }
-  // Until everything that was started has ended.
+  // Runs until all tasks have ended.
   void run() {
     io.restart();
     io.run();
@@ -45,7 +45,7 @@ struct Loop {
   template <class T>
   T run(Task<T> task) {
     std::optional<T> out;
-    tasks.spawn("bench", keep(std::move(task), &out));
+    tasks.spawn("bench", store_result(std::move(task), &out));
     run();
     return std::move(*out);
   }

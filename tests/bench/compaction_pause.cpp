@@ -23,17 +23,17 @@ double ms_between(TimePoint begin, TimePoint end) {
 }
 
 // A thread's total CPU time and run queue wait (ms; proc_pid_schedstat).
-struct Turns {
+struct SchedulerTimes {
   double ran = 0;
   double queued = 0;
 
-  static Turns of(pid_t thread) {
+  static SchedulerTimes of(pid_t thread) {
     std::ifstream in("/proc/self/task/" + std::to_string(thread) + "/schedstat");
-    Turns t;
+    SchedulerTimes t;
     in >> t.ran >> t.queued;
     return {t.ran / 1e6, t.queued / 1e6};
   }
-  Turns operator-(const Turns& o) const { return {ran - o.ran, queued - o.queued}; }
+  SchedulerTimes operator-(const SchedulerTimes& o) const { return {ran - o.ran, queued - o.queued}; }
 };
 
 // The log's writer thread, and its compaction and reader thread.
@@ -41,13 +41,13 @@ struct Threads {
   pid_t writer = 0;
   pid_t side = 0;
 };
-struct AllTurns {
-  Turns loop;
-  Turns writer;
-  Turns side;
+struct AllSchedulerTimes {
+  SchedulerTimes loop;
+  SchedulerTimes writer;
+  SchedulerTimes side;
 
-  static AllTurns of(const Threads& t) {
-    return {Turns::of(::gettid()), Turns::of(t.writer), Turns::of(t.side)};
+  static AllSchedulerTimes of(const Threads& t) {
+    return {SchedulerTimes::of(::gettid()), SchedulerTimes::of(t.writer), SchedulerTimes::of(t.side)};
   }
 };
 
@@ -55,26 +55,26 @@ struct AllTurns {
 struct Wait {
   TimePoint begin;
   TimePoint end;
-  double sync = 0;    // for its own sync,
-  double beside = 0;  // during which the log's other thread was at the disk,
-  double more = 0;    // KB, and which found this much that is not of the append
+  double sync = 0;    // the duration of its own sync
+  double concurrent_io = 0;  // how long the log's other thread used the disk during that sync
+  double extra_kb = 0;    // KB of other writes that the sync flushed
   double others = 0;  // waiting for a CPU used by another program
 
   double all() const { return ms_between(begin, end); }
-  // What of the sync may be the log's doing: a disk writes 100 KB a millisecond or more.
-  double busy_sync() const { return std::min(sync, beside + more / 100); }
-  // Without what the disk or other programs did by themselves, whichever was longer: a thread may
-  // be queued inside its sync, so the two may be the same time. The log did this much at most.
+  // The part of the sync that the log may have caused: a disk writes at least 100 KB a millisecond.
+  double busy_sync() const { return std::min(sync, concurrent_io + extra_kb / 100); }
+  // An upper bound on the delay that the log caused. Subtracts only the longer of the delays from
+  // the disk and from other programs, because a thread can wait for a CPU during its sync.
   double own() const { return all() - std::max(sync - busy_sync(), others); }
 };
 
 // Returns how much of `all` ms is due to other programs: run queue wait beyond the run time of the
 // log's own threads. A wait is counted when it ends and may have begun earlier, but the two threads
 // did not wait while running.
-double others_between(const AllTurns& a, const AllTurns& b, double all) {
-  const Turns loop = b.loop - a.loop;
-  const Turns writer = b.writer - a.writer;
-  const Turns side = b.side - a.side;
+double others_between(const AllSchedulerTimes& a, const AllSchedulerTimes& b, double all) {
+  const SchedulerTimes loop = b.loop - a.loop;
+  const SchedulerTimes writer = b.writer - a.writer;
+  const SchedulerTimes side = b.side - a.side;
   const double queued = std::max(0.0, writer.queued - loop.ran - side.ran) +
                         std::max(0.0, loop.queued - writer.ran - side.ran);
   return std::min(queued, std::max(0.0, all - writer.ran - loop.ran));
@@ -125,7 +125,7 @@ Record one_record(Revision revision, const std::string& key, Revision previous, 
   return r;
 }
 
-// Until the file has given back what it can.
+// Compacts the log, and waits until the file stops shrinking.
 Task<void> compact_log(Log* log, Revision to, std::string path, bool* done) {
   const TimePoint start = wall_clock.now();
   const auto outcome = co_await log->compact(to);
@@ -149,7 +149,7 @@ Task<void> time_appends(Log* log, Threads threads, Revision* next, const bool* d
   const TimePoint start = wall_clock.now();
   Revision previous = 0;
   while (done != nullptr ? !*done : seconds_since(start) < seconds) {
-    const AllTurns before = AllTurns::of(threads);
+    const AllSchedulerTimes before = AllSchedulerTimes::of(threads);
     Wait wait;
     wait.begin = wall_clock.now();
     auto records = std::make_shared<std::vector<Record>>();
@@ -158,13 +158,13 @@ Task<void> time_appends(Log* log, Threads threads, Revision* next, const bool* d
     if (!outcome) std::exit(1);
     previous = *next;
     wait.end = wall_clock.now();
-    wait.others = others_between(before, AllTurns::of(threads), wait.all());
+    wait.others = others_between(before, AllSchedulerTimes::of(threads), wait.all());
     out->push_back(wait);
     co_await wall_clock.sleep_for(2ms);
   }
 }
 
-// `revisions` of 10,000 keys; returns the newest.
+// Appends `revisions` revisions of 10,000 keys, and returns the newest.
 Revision fill(Loop& loop, Log& log, int revisions) {
   constexpr std::size_t kKeys = 10'000;
   constexpr std::size_t kBatch = 1000;
@@ -201,7 +201,7 @@ double overlap(TimePoint begin, TimePoint end, TimePoint from, TimePoint to) {
   return std::max(0.0, ms_between(std::max(begin, from), std::min(end, to)));
 }
 
-// Both in the order of time.
+// Attributes the disk calls to the waits. Both are sorted by time.
 void attribute(std::vector<Wait>& waits, const std::vector<DiskCall>& calls, pid_t writer) {
   std::size_t next = 0;
   double unsynced = 0;
@@ -211,7 +211,7 @@ void attribute(std::vector<Wait>& waits, const std::vector<DiskCall>& calls, pid
       unsynced += calls[next].bytes / 1e3;
       if (calls[next].kind == DiskCall::Kind::sync) unsynced = 0;
     }
-    wait.more = unsynced;
+    wait.extra_kb = unsynced;
     TimePoint begin = wait.end;  // of its sync
     for (std::size_t i = next; i < calls.size() && calls[i].begin < wait.end; ++i) {
       const DiskCall& call = calls[i];
@@ -222,7 +222,7 @@ void attribute(std::vector<Wait>& waits, const std::vector<DiskCall>& calls, pid
     // Calls are sorted by end time, so one that began early may appear late.
     for (std::size_t i = next; i < calls.size() && calls[i].begin < wait.end + 1s; ++i) {
       if (calls[i].thread == writer) continue;
-      wait.beside += overlap(calls[i].begin, calls[i].end, begin, wait.end);
+      wait.concurrent_io += overlap(calls[i].begin, calls[i].end, begin, wait.end);
     }
   }
 }

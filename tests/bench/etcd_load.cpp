@@ -83,7 +83,7 @@ void put(Connection& c, std::size_t number) {
 }
 
 // Whether the response is complete: the header and Content-Length bytes.
-bool whole(const std::string& response) {
+bool is_complete(const std::string& response) {
   const std::size_t head = response.find("\r\n\r\n");
   if (head == std::string::npos) return false;
   const std::size_t length = response.find("Content-Length: ");
@@ -155,7 +155,7 @@ double EtcdPeer::puts(int count) {
       const ssize_t got = ::read(c.fd, buffer, sizeof buffer);
       if (got <= 0) std::exit(1);
       c.answer.append(buffer, static_cast<std::size_t>(got));
-      if (!whole(c.answer)) continue;
+      if (!is_complete(c.answer)) continue;
       if (c.answer.find("200 OK") == std::string::npos) std::exit(1);
       latencies.push_back(since(c.began));
       put(c, i);

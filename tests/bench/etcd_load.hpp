@@ -6,12 +6,11 @@
 #include <memory>
 #include <string>
 
-// A lone `etcd` on loopback with its data in a directory, for as long as this lives. Loads come
-// over HTTP/1.1 keep-alive and its JSON gateway, which costs it something; its own gRPC load tool
-// measures some 3,000 puts a second here.
+// Runs a single etcd member on loopback. Requests use HTTP/1.1 keep-alive and its JSON gateway,
+// which adds overhead; its own gRPC load tool measures about 3,000 puts a second here.
 class EtcdPeer {
  public:
-  // Null, after saying why, where there is no etcd.
+  // Prints the reason and returns null if etcd is unavailable.
   static std::unique_ptr<EtcdPeer> start(const std::string& directory);
   ~EtcdPeer();
   EtcdPeer(const EtcdPeer&) = delete;

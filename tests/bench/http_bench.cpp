@@ -60,13 +60,13 @@ struct Loop {
 };
 
 struct BenchHandler final : Handler {
-  explicit BenchHandler(Env env) : news(env.executor) {}
+  explicit BenchHandler(Env env) : event_published(env.executor) {}
   Authentication authenticate(const Request&) override { return Authentication::succeeded; }
   Task<void> handle(Request request, Exchange& exchange) override {
     if (request.path == "/watch") co_return co_await watch(exchange);
     if (request.path == "/news") {
       ++round;
-      news.notify_all();
+      event_published.notify_all();
     }
     if (request.path == "/rss") {
       exchange.respond(Response::text(200, std::to_string(rss())));
@@ -81,7 +81,7 @@ struct BenchHandler final : Handler {
   Task<void> watch(Exchange& exchange) {
     co_await exchange.start(Response::text(200, "watching\n"));
     for (;;) {
-      co_await news.wait();
+      co_await event_published.wait();
       Buffers event{Buffer(body)};
       const Result<void> written = co_await exchange.write(std::move(event));
       if (!written) co_return;
@@ -96,7 +96,7 @@ struct BenchHandler final : Handler {
     return resident * static_cast<std::size_t>(::sysconf(_SC_PAGESIZE));
   }
 
-  Signal news;
+  Signal event_published;
   int round = 0;
   std::shared_ptr<const std::string> body = std::make_shared<const std::string>(300, 'j');
 };
@@ -127,7 +127,7 @@ struct Counter {
   std::size_t watching = 0;
 };
 
-Task<void> send_request(Client& client, Clock& clock, std::string url, TimePoint end,
+Task<void> send_requests(Client& client, Clock& clock, std::string url, TimePoint end,
                         Counter& counter) {
   while (clock.now() < end) {
     ClientRequest request;
@@ -182,7 +182,7 @@ Task<void> small_requests(Loop& loop, std::string base, int connections, int sec
   const TimePoint start = loop.clock.now();
   for (int i = 0; i < connections; ++i) {
     group.spawn("ask",
-                send_request(client, loop.clock, base + "/api/v1/namespaces/default/pods/web-1",
+                send_requests(client, loop.clock, base + "/api/v1/namespaces/default/pods/web-1",
                              start + std::chrono::seconds(seconds), counter));
   }
   co_await group.join();

@@ -49,7 +49,7 @@ struct Loop {
   }
 };
 
-struct Figures {
+struct Latencies {
   std::vector<double> milliseconds;
   double seconds = 0;
   std::size_t failed = 0;
@@ -69,7 +69,7 @@ struct Figures {
 };
 
 template <class Put>
-Task<void> writer(Loop& loop, TimePoint end, Put put, std::size_t number, Figures& out) {
+Task<void> writer(Loop& loop, TimePoint end, Put put, std::size_t number, Latencies& out) {
   for (std::size_t i = 0; loop.clock.now() < end; ++i) {
     const TimePoint begin = loop.clock.now();
     const bool done =
@@ -84,8 +84,8 @@ Task<void> writer(Loop& loop, TimePoint end, Put put, std::size_t number, Figure
 }
 
 template <class Put>
-Figures measure(Loop& loop, int seconds, std::size_t writers, Put put) {
-  Figures out;
+Latencies measure(Loop& loop, int seconds, std::size_t writers, Put put) {
+  Latencies out;
   const TimePoint begin = loop.clock.now();
   TaskGroup group(loop.io.get_executor());
   for (std::size_t w = 0; w < writers; ++w) {
@@ -184,7 +184,7 @@ void fill(Member& m, std::size_t objects) {
   }
 }
 
-// Until it votes, which it may once it has everything.
+// Measures until the new server has caught up and become a voter.
 template <class Put>
 void join_under_load(Member* members, std::size_t writers, Put put) {
   Member& first = members[0];
@@ -206,9 +206,9 @@ void join_under_load(Member* members, std::size_t writers, Put put) {
   };
   TaskGroup group(first.loop.io.get_executor());
   group.spawn("join", join());
-  Figures all;
+  Latencies all;
   while (took == 0) {
-    Figures some = measure(first.loop, 1, writers, put);
+    Latencies some = measure(first.loop, 1, writers, put);
     all.seconds += some.seconds;
     all.failed += some.failed;
     all.milliseconds.insert(all.milliseconds.end(), some.milliseconds.begin(),
@@ -248,9 +248,9 @@ void join_under_load(Member* members, std::size_t writers, Put put) {
     co_return done.front().has_value();
   };
   (void)measure(first.loop, 1, writers, put);
-  Figures figures = measure(first.loop, seconds, writers, put);
+  Latencies figures = measure(first.loop, seconds, writers, put);
   figures.print("skiff, three servers");
-  Figures lone = measure(first.loop, seconds, 1, put);
+  Latencies lone = measure(first.loop, seconds, 1, put);
   lone.print("skiff, three servers, 1 writer");
   if (etcd > 0) std::printf("%.1f times etcd\n", figures.rate() / etcd);
   fill(first, objects);
@@ -260,7 +260,7 @@ void join_under_load(Member* members, std::size_t writers, Put put) {
   std::fflush(stdout);
   for (std::size_t i = 1; i < 4; ++i) members[i].loop.io.stop();
   for (std::size_t i = 1; i < 4; ++i) members[i].thread.join();
-  // The pools of these servers still run, and forget entries.
+  // The thread pools of these servers are still deleting entries.
   for (std::error_code failed; fs::exists(directory, failed);) fs::remove_all(directory, failed);
   std::_Exit(0);
 }
@@ -305,7 +305,7 @@ Task<bool> etcd_put(http::Client& client, std::string url, std::string key,
   co_return response && response->status == 200;
 }
 
-Task<bool> leads(http::Client& client, std::string url) {
+Task<bool> is_leader(http::Client& client, std::string url) {
   http::ClientRequest request;
   request.method = http::Method::post;
   request.url = std::move(url) + "/v3/maintenance/status";
@@ -333,7 +333,7 @@ double etcd_rate(const fs::path& directory, int seconds, std::size_t writers) {
   for (int tries = 0; leader.empty() && tries < 100; ++tries) {
     for (int i = 0; i < 3 && leader.empty(); ++i) {
       const std::string url = "http://127.0.0.1:" + std::to_string(port + i);
-      if (loop.wait(leads(client, url))) leader = url;
+      if (loop.wait(is_leader(client, url))) leader = url;
     }
     ::usleep(100'000);
   }
@@ -346,10 +346,10 @@ double etcd_rate(const fs::path& directory, int seconds, std::size_t writers) {
       return etcd_put(client, leader, std::move(key), value);
     };
     (void)measure(loop, 1, writers, put);
-    Figures figures = measure(loop, seconds, writers, put);
+    Latencies figures = measure(loop, seconds, writers, put);
     figures.print("etcd, three members");
     rate = figures.rate();
-    Figures lone = measure(loop, seconds, 1, put);
+    Latencies lone = measure(loop, seconds, 1, put);
     lone.print("etcd, three members, 1 writer");
   }
   for (const pid_t pid : pids) ::kill(pid, SIGKILL);

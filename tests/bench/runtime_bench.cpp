@@ -53,9 +53,9 @@ std::string line_of(const std::string& text, const std::string& start) {
   return at == std::string::npos ? "" : text.substr(at, text.find('\n', at) - at);
 }
 
-bool run_program(const std::vector<std::string>& words) {
+bool run_program(const std::vector<std::string>& arguments) {
   std::vector<char*> argv;
-  for (const auto& w : words) argv.push_back(const_cast<char*>(w.c_str()));
+  for (const auto& w : arguments) argv.push_back(const_cast<char*>(w.c_str()));
   argv.push_back(nullptr);
   pid_t pid = 0;
   if (::posix_spawnp(&pid, argv[0], nullptr, nullptr, argv.data(), environ) != 0) return false;
@@ -167,7 +167,7 @@ Task<Result<void>> measure(Bench* b) {
   co_return co_await b->runtime->remove_sandbox(pod);
 }
 
-Task<int> life(Bench* b) {
+Task<int> run_benchmark(Bench* b) {
   auto measured = co_await measure(b);
   if (!measured) std::printf("failed: %s\n", measured.error().message.c_str());
   co_await b->runtime->close();
@@ -182,7 +182,7 @@ int main(int argc, char** argv) {
     std::printf("left out: needs root and Debian's busybox-static\n");
     return 0;
   }
-  // crun refuses hybrid cgroups: in a mount namespace of our own, for both, the v2 half is away.
+  // crun refuses hybrid cgroups, so both runtimes get a mount namespace without the v2 hierarchy.
   if (::unshare(CLONE_NEWNS) == 0) {
     ::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr);
     ::umount2("/sys/fs/cgroup/unified", MNT_DETACH);
@@ -218,12 +218,12 @@ int main(int argc, char** argv) {
               {},
               {}};
   int code = 1;
-  asio::co_spawn(io, life(&bench), [&code](std::exception_ptr, int r) { code = r; });
+  asio::co_spawn(io, run_benchmark(&bench), [&code](std::exception_ptr, int r) { code = r; });
   io.run();
   runtime->reset();
   auto groups = sys::make_cgroups(sys::real_system(), options.cgroup_parent);
   if (groups) (void)(*groups)->remove("");
-  // crun also enters hierarchies that skiff does not use, and leaves the group above its own.
+  // crun also uses hierarchies that skiff does not, and leaves its parent cgroup behind.
   for (const auto& entry : fs::directory_iterator("/sys/fs/cgroup")) {
     ::rmdir((entry.path() / options.cgroup_parent).c_str());
   }

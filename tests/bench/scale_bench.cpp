@@ -72,13 +72,13 @@ struct Counts {
   simulated::Cluster& cluster;
   client::InformerFactory informers;
   TaskGroup tasks;
-  Duration longest{};  // that an answer took
+  Duration longest{};  // the highest request latency
   std::int64_t nodes = 0;
   std::int64_t pods = 0;
 };
 
-// Asks the API for something small a hundred times a second; the longest that it had to wait.
-Task<void> send_request(simulated::Cluster* cluster, Duration* longest) {
+// Sends a small request a hundred times a second, and records the highest latency.
+Task<void> probe_latency(simulated::Cluster* cluster, Duration* longest) {
   Clock& clock = *cluster->env().clock;
   for (TimePoint next = clock.now();;) {
     next = std::max(next + 10ms, clock.now());
@@ -91,14 +91,14 @@ Task<void> send_request(simulated::Cluster* cluster, Duration* longest) {
 
 struct Measured {
   double node_us = 0;  // CPU time to register one node
-  double pod_us = 0;   // until one runs and is counted
+  double pod_us = 0;   // CPU time until one pod runs and is counted
   double pods_a_second = 0;
-  double silence_s = 0;  // CPU time until all nodes and pods are marked unreachable
-  double max_ms = 0;     // that an answer took meanwhile
+  double node_failure_s = 0;  // CPU time until all nodes and pods are marked unreachable
+  double max_ms = 0;     // the highest request latency meanwhile
 };
 
 // All nodes at once, as when a switch dies.
-void fall_silent(simulated::Cluster& cluster, Counts& counts, std::int64_t nodes, Measured& out) {
+void fail_all_nodes(simulated::Cluster& cluster, Counts& counts, std::int64_t nodes, Measured& out) {
   const double start = processor_seconds();
   std::vector<client::Write> writes(static_cast<std::size_t>(nodes));
   for (std::int64_t i = 0; i < nodes; ++i) {
@@ -109,10 +109,10 @@ void fall_silent(simulated::Cluster& cluster, Counts& counts, std::int64_t nodes
     w.object.member("metadata").member("annotations").set("skiff.io/simulated", "silent");
   }
   cluster.run(cluster.client().batch(std::move(writes)));
-  counts.tasks.spawn("asks", send_request(&cluster, &counts.longest));
+  counts.tasks.spawn("asks", probe_latency(&cluster, &counts.longest));
   const auto all = [&] { return counts.nodes == 0 && counts.pods == 0; };
   if (!cluster.run_until(all, kTimeout)) std::fprintf(stderr, "some nodes seem to live on\n");
-  out.silence_s = processor_seconds() - start;
+  out.node_failure_s = processor_seconds() - start;
   out.max_ms = std::chrono::duration<double, std::milli>(counts.longest).count();
 }
 
@@ -137,7 +137,7 @@ Measured measure(std::int64_t nodes, std::int64_t pods, const Kind& kind) {
   const std::chrono::duration<double> passed = cluster.env().clock->now() - start;
   out.pod_us = (processor_seconds() - there) * 1e6 / static_cast<double>(pods);
   out.pods_a_second = static_cast<double>(pods) / passed.count();
-  if (&kind == &kKinds[0]) fall_silent(cluster, counts, nodes, out);
+  if (&kind == &kKinds[0]) fail_all_nodes(cluster, counts, nodes, out);
   return out;
 }
 
@@ -164,7 +164,7 @@ Panel sweep(const Sizes& sizes, bool by_nodes) {
     if (by_nodes) panel.curves.back().points.emplace_back(x, all[0].node_us);
     fmt::print("| {} | {} | {:.0f} | {:.0f} | {:.0f} | {:.0f} | {:.0f} | {:.1f} s | {:.0f} ms |\n",
                nodes, pods, all[0].node_us, all[0].pod_us, all[1].pod_us, all[2].pod_us,
-               all[0].pods_a_second, all[0].silence_s, all[0].max_ms);
+               all[0].pods_a_second, all[0].node_failure_s, all[0].max_ms);
     std::fflush(stdout);
   }
   return panel;
@@ -177,7 +177,7 @@ int run_one(std::int64_t nodes, std::int64_t pods) {
   fmt::print(
       "{:.0f} us a node, {:.0f} us a pod, {:.0f} pods/s; all silent {:.1f} s, longest answer "
       "{:.0f} ms\n",
-      m.node_us, m.pod_us, m.pods_a_second, m.silence_s, m.max_ms);
+      m.node_us, m.pod_us, m.pods_a_second, m.node_failure_s, m.max_ms);
   return 0;
 }
 

@@ -11,7 +11,7 @@ namespace {
 constexpr double kWidth = 300;
 constexpr double kHeight = 180;
 constexpr double kStep = 360;   // from one panel to the next
-constexpr double kLegend = 18;  // a line of it
+constexpr double kLegend = 18;  // the height of one legend line
 constexpr const char* kColours[] = {"#2f6fed", "#e0913a", "#4f9d69", "#b0486f", "#777", "#6a4fb3"};
 
 // The next round number: 1, 2 or 5 times a power of ten.
@@ -23,9 +23,9 @@ double rounded_up(double value) {
   return 10 * power;
 }
 
-std::string text(double x, double y, const char* anchor, const std::string& words) {
+std::string text(double x, double y, const char* anchor, const std::string& content) {
   return fmt::format("<text x=\"{:.0f}\" y=\"{:.0f}\" text-anchor=\"{}\">{}</text>\n", x, y, anchor,
-                     words);
+                     content);
 }
 
 std::string axes(double top) {
@@ -66,16 +66,16 @@ std::string draw(const Panel& panel, double top) {
 
 std::string plot(const std::string& y_title, const std::vector<Panel>& panels) {
   double top = 1;
-  const Panel* limit = &panels.front();  // its curves have the names of all
+  const Panel* legend_panel = &panels.front();  // the panel whose curves the legend names
   for (const Panel& panel : panels) {
-    if (panel.curves.size() > limit->curves.size()) limit = &panel;
+    if (panel.curves.size() > legend_panel->curves.size()) legend_panel = &panel;
     for (const Curve& curve : panel.curves) {
       for (const auto& [x, y] : curve.points) top = std::max(top, y);
     }
   }
   top = rounded_up(top);
   const double bottom = kHeight + 50;
-  const double height = 40 + bottom + kLegend * static_cast<double>(limit->curves.size());
+  const double height = 40 + bottom + kLegend * static_cast<double>(legend_panel->curves.size());
   const double width = 70 + kStep * static_cast<double>(panels.size());
   std::string out = fmt::format(
       "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"-50 -30 {0:.0f} {1:.0f}\" "
@@ -87,11 +87,11 @@ std::string plot(const std::string& y_title, const std::vector<Panel>& panels) {
     out += fmt::format("<g transform=\"translate({:.0f} 0)\">\n", kStep * static_cast<double>(i));
     out += draw(panels[i], top) + "</g>\n";
   }
-  for (std::size_t i = 0; i < limit->curves.size(); ++i) {
+  for (std::size_t i = 0; i < legend_panel->curves.size(); ++i) {
     const double y = bottom + kLegend * static_cast<double>(i);
     out += fmt::format("<path d=\"M0 {0:.0f}h20\" stroke=\"{1}\" stroke-width=\"2\"/>\n", y,
                        kColours[i]);
-    out += text(26, y + 4, "start", limit->curves[i].name);
+    out += text(26, y + 4, "start", legend_panel->curves[i].name);
   }
   return out + "</svg>\n";
 }

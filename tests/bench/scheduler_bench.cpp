@@ -22,13 +22,13 @@ using client::Write;
 struct Load {
   const char* name;
   const char* spec;       // of the pods, besides their containers
-  bool preempts = false;  // every node is full of pods that matter less
+  bool preempts = false;  // every node is full of lower-priority pods
 };
 
 constexpr const char* kSpread =
     "topologySpreadConstraints: [{maxSkew: 1, topologyKey: zone, whenUnsatisfiable: DoNotSchedule, "
     "labelSelector: {matchLabels: {app: web}}}]";
-constexpr const char* kApart =
+constexpr const char* kAntiAffinity =
     "affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: "
     "kubernetes.io/hostname, labelSelector: {matchLabels: {group: GROUP}}}]}}";
 constexpr const char* kSomeZones =
@@ -36,7 +36,7 @@ constexpr const char* kSomeZones =
     "[{matchExpressions: [{key: zone, operator: In, values: [z0, z1]}]}]}}}";
 constexpr Load kLoads[] = {{"plain", "{}"},
                            {"spread over zones", kSpread},
-                           {"not two of a group on a node", kApart},
+                           {"not two of a group on a node", kAntiAffinity},
                            {"in two of three zones", kSomeZones},
                            {"in place of others", "priorityClassName: high", true}};
 
@@ -84,7 +84,7 @@ class Cluster {
 
   // Returns wall and CPU seconds.
   std::pair<double, double> run(const Load& load, std::int64_t nodes, std::int64_t pods) {
-    return loop_.run(play(&load, nodes, pods));
+    return loop_.run(schedule_all(&load, nodes, pods));
   }
 
  private:
@@ -123,7 +123,7 @@ class Cluster {
     co_await write(std::move(writes));
   }
 
-  Task<std::pair<double, double>> play(const Load* load, std::int64_t nodes, std::int64_t pods) {
+  Task<std::pair<double, double>> schedule_all(const Load* load, std::int64_t nodes, std::int64_t pods) {
     store::StoreOptions store_options;
     auto opened = co_await store::Store::open(env_, store::make_memory_log(), store_options);
     const std::unique_ptr<store::Store> store = std::move(opened.value());

@@ -59,7 +59,7 @@ double resident_mb() {
 
 // Runs in a separate process, so that earlier benchmarks' memory and dirty pages do not interfere.
 template <class F>
-void apart(F part) {
+void run_in_child(F part) {
   ::sync();
   std::fflush(stdout);
   const pid_t child = ::fork();
@@ -135,8 +135,8 @@ double commits(const std::string& path, int count, double bare) {
   return rate;
 }
 
-// How far the store is from the disk alone and from etcd, with turns taken so that all see the same
-// disk.
+// Compares the store with bare fsync calls and with etcd. The runs alternate, so that all see the
+// same disk conditions.
 void durable_commits(const std::string& directory) {
   const auto etcd = EtcdPeer::start(directory);
   for (const int count : {1, 64, 1000}) {
@@ -160,7 +160,7 @@ void fill(Bench& bench, Store& store, int objects, std::size_t size);
 
 void restart_time(const std::string& directory, int objects) {
   const std::string path = directory + "/restart";
-  apart([&] {
+  run_in_child([&] {
     Bench bench;
     StoreOptions small;
     small.history_bytes = 1U << 20U;
@@ -185,7 +185,7 @@ void restart_time(const std::string& directory, int objects) {
 
 // What a client that was connected before a restart may ask for first: the changes since then, and
 // the rest of a list. `changes` objects of many have been changed.
-void past_after_restart(const std::string& directory, int objects, int changes) {
+void history_after_restart(const std::string& directory, int objects, int changes) {
   SqliteOptions options;
   options.path = directory + "/past";
   options.durability = Durability::relaxed;
@@ -304,7 +304,7 @@ Task<void> count_events(Watch* watch, std::uint64_t* seen) {
   }
 }
 
-// `watchers` on one range, or each on an attribute of its own; `events` commits of 20 Ops.
+// `watchers` on one range, or each on an attribute of its own; `commits` commits of 20 Ops.
 void fan_out(const char* name, int watchers, bool by_attribute, int commits) {
   Bench bench;
   auto store = bench.open(make_memory_log());
@@ -354,7 +354,7 @@ int main(int argc, char** argv) {
   std::setvbuf(stdout, nullptr, _IOLBF, 0);
   const std::string part = argc > 3 ? argv[3] : "";
   const auto run = [&](const char* name, auto measure) {
-    if (part.empty() || part == name) apart(measure);
+    if (part.empty() || part == name) run_in_child(measure);
   };
   run("commits", [&] { durable_commits(directory); });
   if (part == "etcd") {
@@ -362,7 +362,7 @@ int main(int argc, char** argv) {
   }
   run("idle", [&] { idle_hour(directory); });
   run("restart", [&] { restart_time(directory, objects); });
-  run("past", [&] { past_after_restart(directory, objects, objects / 20); });
+  run("past", [&] { history_after_restart(directory, objects, objects / 20); });
   run("compact", [&] { bench::compaction_pause(directory, objects); });
   std::filesystem::remove_all(directory);
   run("fanout", [] {

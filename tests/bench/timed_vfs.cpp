@@ -12,7 +12,7 @@ RealClock clock_of_calls;
 
 }  // namespace
 
-// The file of the VFS below follows right behind.
+// The underlying VFS's file follows this struct in memory.
 struct TimedVfs::File {
   sqlite3_file base;
   TimedVfs* vfs;
@@ -24,11 +24,11 @@ struct TimedVfs::File {
 };
 
 template <class Call>
-int TimedVfs::note(sqlite3_file* f, DiskCall::Kind kind, int bytes, Call call) {
+int TimedVfs::record(sqlite3_file* f, DiskCall::Kind kind, int bytes, Call call) {
   TimedVfs& self = *File::of(f)->vfs;
   const TimePoint begin = clock_of_calls.now();
   const int code = call(File::io(f), File::below(f));
-  const std::size_t n = self.noted_++;
+  const std::size_t n = self.recorded_++;
   if (n < self.calls_.size()) {
     self.calls_[n] = {kind, File::of(f)->log, ::gettid(), bytes, begin, clock_of_calls.now()};
   }
@@ -37,23 +37,23 @@ int TimedVfs::note(sqlite3_file* f, DiskCall::Kind kind, int bytes, Call call) {
 
 int TimedVfs::open(sqlite3_vfs* vfs, const char* path, sqlite3_file* file, int flags, int* out) {
   static const sqlite3_io_methods kMethods = {
-      .iVersion = 1,  // shared memory is the business of the VFS above
+      .iVersion = 1,  // the VFS above implements shared memory
       .xClose = [](sqlite3_file* f) { return File::io(f).xClose(File::below(f)); },
       .xRead = [](sqlite3_file* f, void* to, int n,
                   sqlite3_int64 at) { return File::io(f).xRead(File::below(f), to, n, at); },
       .xWrite =
           [](sqlite3_file* f, const void* from, int n, sqlite3_int64 at) {
-            return note(f, DiskCall::Kind::write, n,
+            return record(f, DiskCall::Kind::write, n,
                         [&](auto& io, auto* real) { return io.xWrite(real, from, n, at); });
           },
       .xTruncate =
           [](sqlite3_file* f, sqlite3_int64 size) {
-            return note(f, DiskCall::Kind::truncate, 0,
+            return record(f, DiskCall::Kind::truncate, 0,
                         [&](auto& io, auto* real) { return io.xTruncate(real, size); });
           },
       .xSync =
           [](sqlite3_file* f, int how) {
-            return note(f, DiskCall::Kind::sync, 0,
+            return record(f, DiskCall::Kind::sync, 0,
                         [&](auto& io, auto* real) { return io.xSync(real, how); });
           },
       .xFileSize = [](sqlite3_file* f,
@@ -87,7 +87,7 @@ TimedVfs::TimedVfs(std::size_t limit) : calls_(limit), real_(sqlite3_vfs_find(nu
   vfs_.szOsFile = static_cast<int>(sizeof(File)) + real_->szOsFile;
   vfs_.pAppData = this;
   vfs_.xOpen = open;
-  // The rest of the system's calls look at their own data, which is elsewhere now.
+  // The other methods need the underlying VFS's own pAppData.
   vfs_.xDelete = [](sqlite3_vfs* v, const char* path, int sync) {
     auto* real = static_cast<TimedVfs*>(v->pAppData)->real_;
     return real->xDelete(real, path, sync);
@@ -106,7 +106,7 @@ TimedVfs::TimedVfs(std::size_t limit) : calls_(limit), real_(sqlite3_vfs_find(nu
 TimedVfs::~TimedVfs() { sqlite3_vfs_unregister(&vfs_); }
 
 std::vector<DiskCall> TimedVfs::calls() const {
-  const auto n = static_cast<std::ptrdiff_t>(std::min(noted_.load(), calls_.size()));
+  const auto n = static_cast<std::ptrdiff_t>(std::min(recorded_.load(), calls_.size()));
   std::vector<DiskCall> all(calls_.begin(), calls_.begin() + n);
   std::sort(all.begin(), all.end(), [](auto& a, auto& b) { return a.end < b.end; });
   return all;

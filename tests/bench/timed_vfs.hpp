@@ -22,7 +22,7 @@ struct DiskCall {
 };
 
 // Registers itself with SQLite under `kName`; one at a time, and it must outlive what was opened by
-// it. Notes the first `limit` calls since forget().
+// it. Records the first `limit` calls since forget().
 class TimedVfs {
  public:
   static constexpr const char* kName = "timed";
@@ -31,7 +31,7 @@ class TimedVfs {
   TimedVfs& operator=(const TimedVfs&) = delete;
   ~TimedVfs();
 
-  void forget() { noted_ = 0; }
+  void forget() { recorded_ = 0; }
   // Sorted by `end`. Calls in progress may be missing.
   std::vector<DiskCall> calls() const;
 
@@ -39,10 +39,10 @@ class TimedVfs {
   struct File;
   static int open(sqlite3_vfs* vfs, const char* path, sqlite3_file* file, int flags, int* out);
   template <class Call>
-  static int note(sqlite3_file* f, DiskCall::Kind kind, int bytes, Call call);
+  static int record(sqlite3_file* f, DiskCall::Kind kind, int bytes, Call call);
 
   std::vector<DiskCall> calls_;
-  std::atomic<std::size_t> noted_{0};
+  std::atomic<std::size_t> recorded_{0};
   sqlite3_vfs* real_;
   sqlite3_vfs vfs_;
 };

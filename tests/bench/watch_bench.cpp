@@ -47,7 +47,7 @@ struct Bench {
     tasks.spawn("open", open(env));
     settle();
   }
-  // Before the watches go: their readers wait in them.
+  // Call before destroying the watches, on which readers are waiting.
   void end() {
     tasks.spawn("close", close());
     settle();

@@ -7,12 +7,12 @@ using namespace skiff::pki;
 
 namespace {
 
-constexpr int kLight = 1;
+constexpr int kWorkFactor = 1;
 constexpr std::string_view kText = "what was sealed";
 
 std::string good_file() {
   SeededRandom random(1);
-  AgeEncryptor encryptor(random, "passphrase", kLight);
+  AgeEncryptor encryptor(random, "passphrase", kWorkFactor);
   std::string out = encryptor.add(kText);
   return out + encryptor.finish();
 }
@@ -32,7 +32,7 @@ Result<std::string> open(std::string_view encrypted, std::size_t step) {
 
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const std::string_view text(reinterpret_cast<const char*>(data), size);
-  // A header may ask for seconds of stretching: that is its right, and not for thousands of runs.
+  // A valid header can demand seconds of key stretching, which is too slow for fuzzing.
   const std::size_t work = text.find("-> scrypt ");
   if (work != std::string_view::npos && text.substr(work).find(" 1\n") == std::string_view::npos) {
     return 0;

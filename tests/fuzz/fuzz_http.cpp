@@ -9,8 +9,8 @@ using namespace skiff::http;
 
 namespace {
 
-// Feeds `text`, at most `piece` more bytes a time, as a connection would. The requests in it, as
-// far as they are whole; when a broken one is found out may depend on the pieces.
+// Feeds `text` in pieces of at most `piece` bytes, and returns the complete requests. The point at
+// which an invalid one is detected may depend on the piece size.
 std::vector<std::string> parse_requests(std::string_view text, std::size_t piece) {
   Limits limits;
   limits.header_bytes = 4096;

@@ -76,7 +76,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
     SKIFF_ASSERT(again && again->to_string() == ref->to_string(),
                  "a reference reads back the same");
   }
-  // Files are slow, and most inputs are no archives.
+  // Files are slow, and most inputs are not archives.
   if (size >= 512) {
     unpack(text);
     import(text);

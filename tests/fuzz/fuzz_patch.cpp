@@ -25,7 +25,7 @@ bool has_null(const Value& v) {
   return false;
 }
 
-void check_whole(const Value& v) {
+void check_round_trip(const Value& v) {
   SKIFF_ASSERT(v.depth() <= 2000, "a patched document stays shallow");
   SKIFF_ASSERT(*parse_json(to_json(v), {.max_bytes = SIZE_MAX, .max_depth = SIZE_MAX}) == v,
                "a patched document is JSON");
@@ -62,21 +62,21 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
         merge_patch(result, merge);
         SKIFF_ASSERT(result == *patch, "a computed merge patch leads to the document");
       }
-      if (const auto two_way = create_strategic_patch(pod, *doc, *patch)) check_whole(*two_way);
+      if (const auto two_way = create_strategic_patch(pod, *doc, *patch)) check_round_trip(*two_way);
       break;
     }
     default: {
       const auto current = parse_json(take_line(text));
       if (!current) return 0;
-      check_whole(create_three_way_merge_patch(*doc, *patch, *current));
+      check_round_trip(create_three_way_merge_patch(*doc, *patch, *current));
       const auto three_way = create_three_way_strategic_patch(pod, *doc, *patch, *current);
       if (!three_way) return 0;
-      check_whole(*three_way);
+      check_round_trip(*three_way);
       result = *current;
       if (!strategic_merge_patch(pod, result, *three_way)) return 0;
     }
   }
-  check_whole(result);
+  check_round_trip(result);
   return 0;
 }
 

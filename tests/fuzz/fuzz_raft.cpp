@@ -10,7 +10,7 @@ using namespace skiff::raft;
 
 namespace {
 
-// Checksums would keep the mutations out: what they guard is read directly too.
+// Decodes the payloads directly, because checksums would reject most mutations.
 void payloads(std::string_view bytes) {
   if (auto message = decode_core(bytes)) {
     skiff_message fields = message->fields;
@@ -48,7 +48,7 @@ void payloads(std::string_view bytes) {
   (void)decode_records(records, nullptr);
 }
 
-// The core, given whatever passes the checks, must not break: its own are compiled out.
+// The core must handle any message that passes validation.
 void core(std::string_view bytes) {
   auto message = decode_core(bytes);
   if (!message) return;

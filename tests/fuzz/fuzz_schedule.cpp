@@ -5,7 +5,7 @@
 using namespace skiff;
 using namespace skiff::controllers;
 
-// Schedules, time zone files and lists of indexes: each from anybody.
+// Fuzzes schedules, time zone files and lists of indexes.
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const std::string_view text(reinterpret_cast<const char*>(data), size);
   const WallTime now{std::chrono::hours(24 * 365 * 50)};

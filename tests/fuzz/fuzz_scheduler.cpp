@@ -3,7 +3,7 @@
 
 using namespace skiff;
 
-// KubeSchedulerConfigurations: what is accepted either makes a scheduler or is refused with words.
+// A KubeSchedulerConfiguration that parses yields either a scheduler or an error message.
 extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size) {
   const std::string_view text(reinterpret_cast<const char*>(data), size);
   const auto document = api::parse_yaml(text);

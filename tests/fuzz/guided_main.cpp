@@ -72,7 +72,7 @@ struct Progress {
 } progress;
 
 // Coverage has leveled off if it grew by less than 0.5% in the second half of the run.
-int run_until_level(const std::uint8_t* data, std::size_t size) {
+int run_until_plateau(const std::uint8_t* data, std::size_t size) {
   const double now = progress.runs % 16 == 0 ? cpu_seconds() : 0;
   if (now > 0 && blocks > progress.blocks_at_last_gain * 1.005) {
     progress.blocks_at_last_gain = blocks;
@@ -107,7 +107,7 @@ int fuzz(std::vector<char*> arguments) {
   int count = static_cast<int>(arguments.size());
   arguments.push_back(nullptr);
   char** pointer = arguments.data();
-  return LLVMFuzzerRunDriver(&count, &pointer, run_until_level);
+  return LLVMFuzzerRunDriver(&count, &pointer, run_until_plateau);
 }
 
 // Keeps the inputs that add the most blocks per byte.

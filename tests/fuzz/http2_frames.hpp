@@ -4,7 +4,7 @@
 #include <string>
 #include <string_view>
 
-// Each frame is "type, flags, stream, length" in a byte each, and so much of what follows.
+// Each frame is "type, flags, stream, length" in a byte each, followed by its payload.
 inline std::string frames_of(std::string_view text) {
   std::string out;
   while (text.size() >= 4) {

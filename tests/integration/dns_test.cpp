@@ -53,10 +53,10 @@ std::string receive(int fd, bool stream) {
   return "";
 }
 
-// Another DNS server: knows big.example, whose fifty addresses do not fit into a datagram.
-class Other {
+// An upstream DNS server for big.example, whose fifty addresses do not fit into a datagram.
+class UpstreamServer {
  public:
-  explicit Other(const Namespace& where) {
+  explicit UpstreamServer(const Namespace& where) {
     const sockaddr_in here = address_of("127.0.0.2", 53);
     where.run([&] {
       udp_ = ::socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
@@ -67,15 +67,15 @@ class Other {
     REQUIRE(::listen(tcp_, 8) == 0);
     thread_ = std::thread([this] { serve(); });
   }
-  Other(const Other&) = delete;
-  Other& operator=(const Other&) = delete;
-  ~Other() {
+  UpstreamServer(const UpstreamServer&) = delete;
+  UpstreamServer& operator=(const UpstreamServer&) = delete;
+  ~UpstreamServer() {
     stopped_ = true;
     thread_.join();
     ::close(udp_);
     ::close(tcp_);
   }
-  int asked() const { return asked_; }
+  int query_count() const { return query_count_; }
 
  private:
   static std::string answer(const std::string& packet, std::size_t limit) {
@@ -98,7 +98,7 @@ class Other {
         const ssize_t n = ::recvfrom(udp_, into.data(), into.size(), 0,
                                      reinterpret_cast<sockaddr*>(&peer), &size);
         into.resize(static_cast<std::size_t>(n));
-        ++asked_;
+        ++query_count_;
         const std::string reply = answer(into, 512);
         ::sendto(udp_, reply.data(), reply.size(), 0, reinterpret_cast<sockaddr*>(&peer), size);
       }
@@ -112,18 +112,18 @@ class Other {
   }
 
   int udp_ = -1, tcp_ = -1;
-  std::atomic<int> asked_ = 0;
+  std::atomic<int> query_count_ = 0;
   std::atomic<bool> stopped_ = false;
   std::thread thread_;
 };
 
-struct Names : lab::Cluster {
-  Other other{home};
+struct DnsFixture : lab::Cluster {
+  UpstreamServer upstream{home};
   std::string conf = "/tmp/skiff-dns-test-" + std::to_string(::getpid());
   std::unique_ptr<client::InformerFactory> memory;
   std::unique_ptr<Server> server;
 
-  Names() {
+  DnsFixture() {
     std::ofstream(conf) << "nameserver 10.43.0.10\nnameserver 127.0.0.2\n";
     put_service("dns",
                 "clusterIP: 10.43.0.10, ports: [{name: u, port: 53, protocol: UDP}, "
@@ -148,15 +148,15 @@ struct Names : lab::Cluster {
     memory->start(group);
     settle();
   }
-  Names(const Names&) = delete;
-  Names& operator=(const Names&) = delete;
-  ~Names() {
+  DnsFixture(const DnsFixture&) = delete;
+  DnsFixture& operator=(const DnsFixture&) = delete;
+  ~DnsFixture() {
     group.cancel();
     world.run(group.join());
     std::remove(conf.c_str());
   }
 
-  // One question from a namespace, while the loop runs.
+  // Sends one query from a namespace, while the loop runs.
   Message send_request(const Namespace& from, std::string_view name, bool stream,
                        bool edns = true) {
     Message query;
@@ -193,7 +193,7 @@ struct Names : lab::Cluster {
 
 TEST_CASE("pods and the node resolve names") {
   SKIP_UNLESS_ABLE();
-  Names names;
+  DnsFixture names;
   for (const Namespace* from : {&names.client, &names.home}) {
     for (const bool stream : {false, true}) {
       INFO((from == &names.home ? "node" : "pod") << (stream ? ", TCP" : ", UDP"));
@@ -209,14 +209,14 @@ TEST_CASE("pods and the node resolve names") {
 
 TEST_CASE("external names are forwarded upstream, with TCP fallback for long responses") {
   SKIP_UNLESS_ABLE();
-  Names names;
+  DnsFixture names;
   const Message part = names.send_request(names.client, "big.example", false, false);
   CHECK(part.truncated);
   CHECK(names.send_request(names.client, "big.example", true).answer.size() == 50);
-  CHECK(names.other.asked() == 1);  // remembered since
+  CHECK(names.upstream.query_count() == 1);  // the answer is cached
   const Message alias = names.send_request(names.client, "mail.d.svc.cluster.local", true);
   REQUIRE(alias.answer.size() == 51);
   CHECK(alias.answer[0].type == type::cname);
-  CHECK(names.other.asked() == 1);
+  CHECK(names.upstream.query_count() == 1);
   CHECK(names.send_request(names.client, "no.example", false).rcode == Rcode::no_such_name);
 }

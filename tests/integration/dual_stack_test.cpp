@@ -127,7 +127,7 @@ struct World {
     std::string out;
     for (const Pod& to : pods) {
       const lab::Answer response = lab::send_request(pods[from].space, to.ip(v6), 8080, 300);
-      if (response.number == 0) out += response.name;
+      if (response.error == 0) out += response.name;
     }
     return out;
   }
@@ -146,12 +146,12 @@ TEST_CASE("dual-stack pods get an address of each IP family") {
   for (const bool v6 : {false, true}) {
     INFO((v6 ? "IPv6" : "IPv4"));
     CHECK(w.reached(0, v6) == "abcd");
-    // Pods see each other's own addresses; the node comes with that of the bridge.
+    // Pods see each other's own addresses; the node uses that of the bridge.
     CHECK(lab::send_request(w.pods[0].space, w.pods[1].ip(v6), 8080).client == w.pods[0].ip(v6));
     CHECK(lab::send_request(w.home, w.pods[1].ip(v6), 8080).client ==
           (v6 ? "fd00:42::1" : "10.42.0.1"));
   }
-  // A skiff that starts again knows both.
+  // Both addresses are recovered after a restart.
   network::Network again(w.world.env, w.options);
   REQUIRE(w.world.run(again.start(*Ranges::parse("10.42.0.0/24,fd00:42::/64"))).has_value());
   REQUIRE(again.attachments().size() == 4);
@@ -165,7 +165,7 @@ TEST_CASE("an IPv6-only cluster", "[services]") {
   CHECK_FALSE(w.pods[0].address.second.has_value());
   CHECK(w.reached(0, true) == "abcd");
   w.put_service("web", std::string("clusterIP: \"fd00:43::a\", ") + kPorts, 3);
-  CHECK(lab::spread(w.pods[3].space, "fd00:43::a", 80, 60).size() == 3);
+  CHECK(lab::count_responses(w.pods[3].space, "fd00:43::a", 80, 60).size() == 3);
 }
 
 TEST_CASE("dual-stack Services", "[services]") {
@@ -181,28 +181,28 @@ TEST_CASE("dual-stack Services", "[services]") {
       const std::string& ip = cluster_ips[v6 ? 1 : 0];
       const std::string& gateway = gateways[v6 ? 1 : 0];
       for (const Namespace* from : {&w.pods[3].space, &w.home, &w.pods[0].space}) {
-        const auto counts = lab::spread(*from, ip, 80, 60);
+        const auto counts = lab::count_responses(*from, ip, 80, 60);
         CHECK(counts.size() == 3);
         for (const auto& [name, times] : counts) CHECK(name.size() == 1);
       }
-      CHECK(lab::spread(w.pods[3].space, gateway, 30080, 60).size() == 3);
-      CHECK(lab::UdpClient(w.pods[3].space).send_request(ip, 80).number == 0);
+      CHECK(lab::count_responses(w.pods[3].space, gateway, 30080, 60).size() == 3);
+      CHECK(lab::UdpClient(w.pods[3].space).send_request(ip, 80).error == 0);
       // The server pod sees the client's address. Other ports are refused.
       CHECK(lab::send_request(w.pods[3].space, ip, 80).client ==
             lab::seen_as(w.pods[3].ip(v6), gateway));
-      CHECK(lab::send_request(w.pods[3].space, ip, 81).number == ECONNREFUSED);
+      CHECK(lab::send_request(w.pods[3].space, ip, 81).error == ECONNREFUSED);
     }
   }
   SECTION("clients stay with their pod") {
     w.put_service("web", both + "sessionAffinity: ClientIP, " + kPorts, 3);
     for (const std::string& ip : cluster_ips) {
-      CHECK(lab::spread(w.pods[3].space, ip, 80, 20).size() == 1);
+      CHECK(lab::count_responses(w.pods[3].space, ip, 80, 20).size() == 1);
     }
   }
   SECTION("without endpoints clients are refused") {
     w.put_service("web", both + kPorts, 0);
     for (const std::string& ip : cluster_ips) {
-      CHECK(lab::send_request(w.pods[3].space, ip, 80).number == ECONNREFUSED);
+      CHECK(lab::send_request(w.pods[3].space, ip, 80).error == ECONNREFUSED);
     }
   }
 }
@@ -246,6 +246,6 @@ TEST_CASE("pods cannot spoof each other's IPv6 addresses") {
   const auto eth0 = route->link("eth0");
   REQUIRE(eth0.has_value());
   REQUIRE(route->add_address(eth0->index, *netlink::Prefix::parse(stolen + "/128")).has_value());
-  CHECK(lab::send_request(w.pods[2].space, stolen, 8080, 300).number != 0);
+  CHECK(lab::send_request(w.pods[2].space, stolen, 8080, 300).error != 0);
   CHECK(lab::send_request(w.pods[2].space, w.pods[0].ip(true), 8080).name == "a");
 }

@@ -83,17 +83,17 @@ void EtcdProcess::kill() {
   pid_ = -1;
 }
 
-TestNetwork::TestNetwork() {
+EtcdFixture::EtcdFixture() {
   if (!EtcdProcess::installed()) SKIP("etcd-server is not installed");
   etcd.start();
 }
 
-Server& TestNetwork::add(EtcdOptions options) {
+Server& EtcdFixture::add(EtcdOptions options) {
   servers_.push_back(std::make_unique<Server>(loop, std::move(options)));
   return *servers_.back();
 }
 
-Task<void> TestNetwork::begin(Server& server) {
+Task<void> EtcdFixture::begin(Server& server) {
   for (int i = 0; i < 200; ++i) {
     const auto begun = co_await server.begin();
     if (begun) co_return;
@@ -103,7 +103,7 @@ Task<void> TestNetwork::begin(Server& server) {
   }
 }
 
-Task<void> TestNetwork::all(std::function<Task<void>()> body) {
+Task<void> EtcdFixture::all(std::function<Task<void>()> body) {
   co_await body();
   for (const auto& server : servers_) {
     const auto closed = co_await server->log->close();
@@ -111,6 +111,6 @@ Task<void> TestNetwork::all(std::function<Task<void>()> body) {
   }
 }
 
-void TestNetwork::run(std::function<Task<void>()> body) { loop.run(all(std::move(body))); }
+void EtcdFixture::run(std::function<Task<void>()> body) { loop.run(all(std::move(body))); }
 
 }  // namespace skiff::etcd::test

@@ -17,7 +17,7 @@ class EtcdProcess {
 
   static bool installed();
   void start();
-  void kill();   // -9, and waits
+  void kill();   // sends SIGKILL, and waits
   void pause();  // until it is killed
   const std::string& directory() const { return directory_; }
   const std::string& url() const { return url_; }
@@ -29,17 +29,17 @@ class EtcdProcess {
   int pid_ = -1;
 };
 
-// A fresh etcd and what stands over it. Everything is closed when the test is over.
-class TestNetwork {
+// A new etcd and the servers that use it. All are closed when the test ends.
+class EtcdFixture {
  public:
-  TestNetwork();  // skips the test where etcd is not installed
+  EtcdFixture();  // skips the test where etcd is not installed
 
   EtcdOptions options() const { return options_for(etcd.url()); }
   Server& add() { return add(options()); }
   Server& add(EtcdOptions options);
   // Runs `body` and closes all servers.
   void run(std::function<Task<void>()> body);
-  // Has it begin as soon as etcd answers, which needs a moment after its start.
+  // Starts the server as soon as etcd responds.
   Task<void> begin(Server& server);
 
   EtcdProcess etcd;

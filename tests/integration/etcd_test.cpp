@@ -9,12 +9,12 @@ using namespace skiff::etcd;
 using namespace skiff::etcd::test;
 
 TEST_CASE("two servers see each other's writes") {
-  TestNetwork lab;
-  Server& a = lab.add();
-  Server& b = lab.add();
+  EtcdFixture fixture;
+  Server& a = fixture.add();
+  Server& b = fixture.add();
   auto body = [&]() -> Task<void> {
-    co_await lab.begin(a);
-    co_await lab.begin(b);
+    co_await fixture.begin(a);
+    co_await fixture.begin(b);
     CHECK(a.log->leader_role() == store::LeaderRole::follower);
     store::Op first = put("/core/pods/x/a", R"({"v":""})", 0);
     first.revision_slot = 6;
@@ -76,13 +76,13 @@ TEST_CASE("two servers see each other's writes") {
     REQUIRE(state->size() == 1);
     CHECK((*state)[0].item->value == "second");
   };
-  lab.run(body);
+  fixture.run(body);
 }
 
 TEST_CASE("concurrent increments from two servers are not lost") {
-  TestNetwork lab;
-  Server& a = lab.add();
-  Server& b = lab.add();
+  EtcdFixture fixture;
+  Server& a = fixture.add();
+  Server& b = fixture.add();
   auto raise = [](Server* server, int times) -> Task<void> {
     while (times > 0) {
       const store::ItemPtr now = server->mirror.items["/n"];
@@ -96,9 +96,9 @@ TEST_CASE("concurrent increments from two servers are not lost") {
     }
   };
   auto body = [&]() -> Task<void> {
-    co_await lab.begin(a);
-    co_await lab.begin(b);
-    TaskGroup group(lab.loop.env.executor);
+    co_await fixture.begin(a);
+    co_await fixture.begin(b);
+    TaskGroup group(fixture.loop.env.executor);
     group.spawn("a", raise(&a, 40));
     group.spawn("b", raise(&b, 40));
     co_await group.join();
@@ -106,16 +106,16 @@ TEST_CASE("concurrent increments from two servers are not lost") {
     co_await a.mirror.reach(*newest);
     CHECK(a.mirror.items["/n"]->value == "80");
   };
-  lab.run(body);
+  fixture.run(body);
 }
 
 TEST_CASE("a watch resumes without gaps or duplicates after etcd restarts") {
-  TestNetwork lab;
-  Server& a = lab.add();
-  Server& b = lab.add();
+  EtcdFixture fixture;
+  Server& a = fixture.add();
+  Server& b = fixture.add();
   auto body = [&]() -> Task<void> {
-    co_await lab.begin(a);
-    co_await lab.begin(b);
+    co_await fixture.begin(a);
+    co_await fixture.begin(b);
     std::vector<store::Revision> acknowledged;
     for (int round = 0; round < 3; ++round) {
       for (int i = 0; i < 20; ++i) {
@@ -123,14 +123,14 @@ TEST_CASE("a watch resumes without gaps or duplicates after etcd restarts") {
         REQUIRE(done.has_value());
         acknowledged.push_back(*done);
       }
-      lab.etcd.kill();
+      fixture.etcd.kill();
       while (a.log->leader_role() != store::LeaderRole::none) co_await a.mirror.changed.wait();
       const auto refused = co_await a.write(put("/x", "y"));
       CHECK(refused.error().code == Code::unavailable);
       CHECK(refused.error().message.find("nothing was sent") != std::string::npos);
       const auto r12 = co_await a.log->barrier();
       CHECK(r12.error().code == Code::unavailable);
-      lab.etcd.start();
+      fixture.etcd.start();
       while (a.log->leader_role() != store::LeaderRole::follower) co_await a.mirror.changed.wait();
     }
     const auto newest = co_await b.log->barrier();
@@ -142,7 +142,7 @@ TEST_CASE("a watch resumes without gaps or duplicates after etcd restarts") {
     CHECK(notified == acknowledged);
     CHECK(b.mirror.replaced == 0);
   };
-  lab.run(body);
+  fixture.run(body);
 }
 
 TEST_CASE("a server that misses a restore of etcd reloads its state") {
@@ -150,13 +150,13 @@ TEST_CASE("a server that misses a restore of etcd reloads its state") {
   bool erase = false;
   SECTION("its newest record is a write") {}
   SECTION("its newest record is a deletion") { erase = true; }
-  TestNetwork lab;
+  EtcdFixture fixture;
   EtcdProcess restored;  // on another port, until it has passed the revision of `absent`
-  const std::string data = lab.etcd.directory() + "/data", backup = restored.directory() + "/data";
-  Server& absent = lab.add();
-  Server& restarted = lab.add(options_for(restored.url()));
+  const std::string data = fixture.etcd.directory() + "/data", backup = restored.directory() + "/data";
+  Server& absent = fixture.add();
+  Server& restarted = fixture.add(options_for(restored.url()));
   auto body = [&]() -> Task<void> {
-    co_await lab.begin(absent);
+    co_await fixture.begin(absent);
     auto written = co_await absent.write(put("/kept", "1"));
     REQUIRE(written.has_value());
     fs::copy(data, backup, fs::copy_options::recursive);
@@ -164,35 +164,35 @@ TEST_CASE("a server that misses a restore of etcd reloads its state") {
     if (erase) lost.type = store::Op::Type::erase;
     written = co_await absent.write(lost);
     co_await absent.mirror.reach(written.value());
-    lab.etcd.kill();
+    fixture.etcd.kill();
     restored.start();
-    co_await lab.begin(restarted);
+    co_await fixture.begin(restarted);
     for (int i = 0; i < 3; ++i) written = co_await restarted.write(put("/new", "3"));
     restored.kill();
     fs::remove_all(data);
     fs::rename(backup, data);
-    lab.etcd.start();
+    fixture.etcd.start();
     co_await absent.mirror.reach(written.value());
     CHECK(absent.mirror.replaced == 1);
     CHECK(absent.mirror.items.contains("/kept"));
     CHECK_FALSE(absent.mirror.items.contains("/lost"));
   };
-  lab.run(body);
+  fixture.run(body);
 }
 
 TEST_CASE("requests leave a member that accepts connections but does not respond") {
-  TestNetwork lab;
+  EtcdFixture fixture;
   EtcdProcess silent;
   silent.start();
-  Server& probe = lab.add(options_for(silent.url()));
-  Server& direct = lab.add();
-  EtcdOptions both = lab.options();
-  both.endpoints = {silent.url(), lab.etcd.url()};
+  Server& probe = fixture.add(options_for(silent.url()));
+  Server& direct = fixture.add();
+  EtcdOptions both = fixture.options();
+  both.endpoints = {silent.url(), fixture.etcd.url()};
   both.request_timeout = 1h;  // so no timeout is the reason for leaving
-  Server& a = lab.add(both);
+  Server& a = fixture.add(both);
   auto body = [&]() -> Task<void> {
-    co_await lab.begin(probe);
-    co_await lab.begin(direct);
+    co_await fixture.begin(probe);
+    co_await fixture.begin(direct);
     silent.pause();
     const auto begun = co_await a.begin();
     REQUIRE(begun.has_value());
@@ -200,14 +200,14 @@ TEST_CASE("requests leave a member that accepts connections but does not respond
     co_await a.mirror.reach(written.value());
     CHECK(a.mirror.items.contains("/a"));
   };
-  lab.run(body);
+  fixture.run(body);
 }
 
 TEST_CASE("values up to etcd's limit") {
-  TestNetwork lab;
-  Server& a = lab.add();
+  EtcdFixture fixture;
+  Server& a = fixture.add();
   auto body = [&]() -> Task<void> {
-    co_await lab.begin(a);
+    co_await fixture.begin(a);
     std::string large(1'400'000, 'v');
     store::Revision newest = 0;
     for (int i = 0; i < 12; ++i) {
@@ -226,22 +226,22 @@ TEST_CASE("values up to etcd's limit") {
     auto notified = co_await a.log->history(store::Range::prefix("/big"), 2, newest, 0);
     REQUIRE(notified.has_value());
     CHECK(notified->size() == 12);
-    Server& again = lab.add();
+    Server& again = fixture.add();
     const auto r15 = co_await again.begin();
     REQUIRE(r15.has_value());
     CHECK(again.mirror.items.size() == 12);
   };
-  lab.run(body);
+  fixture.run(body);
 }
 
 TEST_CASE("a server that falls behind compaction reloads the state") {
-  TestNetwork lab;
-  Server& a = lab.add();
-  EtcdOptions slow = lab.options();
+  EtcdFixture fixture;
+  Server& a = fixture.add();
+  EtcdOptions slow = fixture.options();
   slow.history = 2s;
-  Server& b = lab.add(slow);
+  Server& b = fixture.add(slow);
   auto body = [&]() -> Task<void> {
-    co_await lab.begin(a);
+    co_await fixture.begin(a);
     store::Revision newest = 0;
     for (int i = 0; i < 10; ++i) {
       newest = (co_await a.write(put("/k", std::to_string(i)))).value();
@@ -257,28 +257,28 @@ TEST_CASE("a server that falls behind compaction reloads the state") {
     const store::Range all;
     const auto r19 = co_await a.log->state(all, newest - 5, 0);
     CHECK(r19.error().code == Code::expired);
-    co_await lab.begin(b);
+    co_await fixture.begin(b);
     CHECK(b.log->compacted() == newest - 2);
     for (int i = 0; i < 400 && b.log->compacted() < newest; ++i) {
       newest = (co_await a.write(put("/k", "again"))).value();
-      co_await lab.loop.clock.sleep_for(20ms);
+      co_await fixture.loop.clock.sleep_for(20ms);
     }
     CHECK(b.log->compacted() > a.log->compacted());
   };
-  lab.run(body);
+  fixture.run(body);
 }
 
 TEST_CASE("unreachable and invalid etcd endpoints") {
-  TestNetwork lab;
-  Server& ready = lab.add();
-  EtcdOptions one_dead = lab.options();
+  EtcdFixture fixture;
+  Server& ready = fixture.add();
+  EtcdOptions one_dead = fixture.options();
   one_dead.endpoints.insert(one_dead.endpoints.begin(), "http://127.0.0.1:1");
-  Server& a = lab.add(one_dead);
-  EtcdOptions dead = lab.options();
+  Server& a = fixture.add(one_dead);
+  EtcdOptions dead = fixture.options();
   dead.endpoints = {"http://127.0.0.1:1"};
-  Server& b = lab.add(dead);
+  Server& b = fixture.add(dead);
   auto body = [&]() -> Task<void> {
-    co_await lab.begin(ready);
+    co_await fixture.begin(ready);
     const auto r22 = co_await a.begin();
     REQUIRE(r22.has_value());
     const auto done = co_await a.write(put("/a", "b", 0));
@@ -290,14 +290,14 @@ TEST_CASE("unreachable and invalid etcd endpoints") {
     CHECK(refused.error().message.find("127.0.0.1:1") != std::string::npos);
     CHECK(refused.error().message.find('\n') == std::string::npos);
   };
-  lab.run(body);
+  fixture.run(body);
 }
 
 TEST_CASE("leader election fails over to another server") {
-  TestNetwork lab;
-  Server& ready = lab.add();
-  auto first = open_election(lab.loop.env, lab.options(), "one", "at home");
-  auto second = open_election(lab.loop.env, lab.options(), "two");
+  EtcdFixture fixture;
+  Server& ready = fixture.add();
+  auto first = open_election(fixture.loop.env, fixture.options(), "one", "at home");
+  auto second = open_election(fixture.loop.env, fixture.options(), "two");
   REQUIRE(first.has_value());
   REQUIRE(second.has_value());
   bool won = false;
@@ -305,13 +305,13 @@ TEST_CASE("leader election fails over to another server") {
     *out = (co_await election->campaign()).has_value();
   };
   auto body = [&]() -> Task<void> {
-    co_await lab.begin(ready);
+    co_await fixture.begin(ready);
     const auto r26 = co_await (*first)->campaign();
     REQUIRE(r26.has_value());
     CHECK((*first)->is_leader());
-    TaskGroup group(lab.loop.env.executor);
+    TaskGroup group(fixture.loop.env.executor);
     group.spawn("second", stand(second->get(), &won));
-    co_await lab.loop.clock.sleep_for(5s);  // twice the lease: it is kept alive
+    co_await fixture.loop.clock.sleep_for(5s);  // twice the lease: it is kept alive
     CHECK_FALSE(won);
     CHECK((*first)->is_leader());
     CHECK((*second)->leader() == "one");
@@ -330,47 +330,47 @@ TEST_CASE("leader election fails over to another server") {
     CHECK(one->size() == 1);
     CHECK(won);
     CHECK((*second)->is_leader());
-    lab.etcd.kill();
+    fixture.etcd.kill();
     co_await (*second)->lost();
     CHECK_FALSE((*second)->is_leader());
     co_await (*second)->close();
   };
-  lab.run(body);
+  fixture.run(body);
 }
 
 TEST_CASE("after an outage of etcd, the former leader does not wait for its old lease") {
-  TestNetwork lab;
-  Server& ready = lab.add();
+  EtcdFixture fixture;
+  Server& ready = fixture.add();
   metrics::Registry registry;
-  Env env = lab.loop.env;
+  Env env = fixture.loop.env;
   env.metrics = &registry;
-  auto election = open_election(env, lab.options(), "one");
+  auto election = open_election(env, fixture.options(), "one");
   REQUIRE(election.has_value());
   auto body = [&]() -> Task<void> {
-    co_await lab.begin(ready);
+    co_await fixture.begin(ready);
     const auto first = co_await (*election)->campaign();
     REQUIRE(first.has_value());
     const store::Revision first_term = (*election)->term();
-    lab.etcd.kill();
+    fixture.etcd.kill();
     co_await (*election)->lost();
-    lab.etcd.start();
+    fixture.etcd.start();
     const auto second = co_await (*election)->campaign();
     CHECK(second.has_value());
     CHECK((*election)->term() > first_term);
     co_await (*election)->close();
   };
-  lab.run(body);
+  fixture.run(body);
   // A candidate waits by watching the leader's key.
   CHECK(registry.counter("skiff_etcd_requests_total", "", {"request"}, {"watch"}).value() == 0);
 }
 
 TEST_CASE("guards and the election term are checked with the write") {
-  TestNetwork lab;
-  Server& a = lab.add();
-  auto election = open_election(lab.loop.env, lab.options(), "one");
+  EtcdFixture fixture;
+  Server& a = fixture.add();
+  auto election = open_election(fixture.loop.env, fixture.options(), "one");
   REQUIRE(election.has_value());
   auto body = [&]() -> Task<void> {
-    co_await lab.begin(a);
+    co_await fixture.begin(a);
     const auto parent = co_await a.write(put("/parent", "1"));
     const auto elected = co_await (*election)->campaign();
     REQUIRE(elected.has_value());
@@ -396,21 +396,21 @@ TEST_CASE("guards and the election term are checked with the write") {
     co_await a.mirror.reach(newest.value());
     CHECK(a.mirror.items.at("/child")->modified == allowed.value());
   };
-  lab.run(body);
+  fixture.run(body);
 }
 
 TEST_CASE("etcd authentication with user name and password") {
-  TestNetwork lab;
-  EtcdOptions named = lab.options();
+  EtcdFixture fixture;
+  EtcdOptions named = fixture.options();
   named.user = "root";
   named.password = "secret";
   EtcdOptions mistaken = named;
   mistaken.password = "guess";
-  Server& ready = lab.add(named);  // a name where none is asked for does no harm
-  Server& right = lab.add(named);
-  Server& wrong = lab.add(mistaken);
-  Server& nobody = lab.add();
-  http::Client client(lab.loop.env);
+  Server& ready = fixture.add(named);  // credentials work while authentication is disabled
+  Server& right = fixture.add(named);
+  Server& wrong = fixture.add(mistaken);
+  Server& nobody = fixture.add();
+  http::Client client(fixture.loop.env);
   auto ask = [](http::Client* client, std::string url, std::string body) -> Task<void> {
     http::ClientRequest request;
     request.method = http::Method::post;
@@ -421,8 +421,8 @@ TEST_CASE("etcd authentication with user name and password") {
     REQUIRE(response->status == 200);
   };
   auto body = [&]() -> Task<void> {
-    co_await lab.begin(ready);
-    const std::string url = lab.etcd.url() + "/v3/auth/";
+    co_await fixture.begin(ready);
+    const std::string url = fixture.etcd.url() + "/v3/auth/";
     co_await ask(&client, url + "user/add", R"({"name":"root","password":"secret"})");
     co_await ask(&client, url + "role/add", R"({"name":"root"})");
     co_await ask(&client, url + "user/grant", R"({"user":"root","role":"root"})");
@@ -441,5 +441,5 @@ TEST_CASE("etcd authentication with user name and password") {
       CHECK(refused.error().message.find("guess") == std::string::npos);
     }
   };
-  lab.run(body);
+  fixture.run(body);
 }

@@ -114,7 +114,7 @@ class Registry {
 }  // namespace
 
 TEST_CASE("an image is pulled from a registry and mounted with overlayfs") {
-  if (const auto reason = lab::missing(); !reason.empty()) SKIP(reason);
+  if (const auto reason = lab::skip_reason(); !reason.empty()) SKIP(reason);
   if (::access(kRegistry, X_OK) != 0) SKIP("needs Debian's docker-registry");
   const auto home = lab::Namespace::enter_fresh();
   REQUIRE(::unshare(CLONE_NEWNS) == 0);

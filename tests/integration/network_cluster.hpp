@@ -12,7 +12,7 @@
 #include "support/fake_client.hpp"
 
 #define SKIP_UNLESS_ABLE() \
-  if (const auto reason = lab::missing(); !reason.empty()) SKIP(reason)
+  if (const auto reason = lab::skip_reason(); !reason.empty()) SKIP(reason)
 
 namespace skiff::lab {
 
@@ -25,7 +25,7 @@ inline network::Options network_options() {
   return o;
 }
 
-// Tests of services run twice: with nftables, and with the balancer of sockets
+// Tests of services run twice: with nftables, and with the userspace proxy
 // (SKIFF_TEST_PROXY=userspace), where endpoints see the node's address as their client's.
 inline bool userspace() {
   const char* mode = std::getenv("SKIFF_TEST_PROXY");
@@ -118,7 +118,7 @@ struct Cluster : Node {
       REQUIRE(api.create_now(ref, std::move(object)).has_value());
     }
   }
-  // Lets the loop run until the kernel has it all.
+  // Runs the loop until the proxy has applied all changes.
   void settle() {
     world.io.restart();
     for (int i = 0; i < 20; ++i) world.io.poll();  // watch events reach the informers

@@ -42,17 +42,17 @@ int open_socket(int kind) {
   return fd;
 }
 
-thread_local World* world_here = nullptr;
+thread_local World* current_world = nullptr;
 
 bool wait_for(int fd, short what, int milliseconds) {
   pollfd p{fd, what, 0};
-  if (world_here == nullptr) return ::poll(&p, 1, milliseconds) == 1;
-  const TimePoint end = world_here->clock.now() + std::chrono::milliseconds(milliseconds);
+  if (current_world == nullptr) return ::poll(&p, 1, milliseconds) == 1;
+  const TimePoint end = current_world->clock.now() + std::chrono::milliseconds(milliseconds);
   do {
-    world_here->io.restart();
-    world_here->io.run_for(std::chrono::microseconds(200));
+    current_world->io.restart();
+    current_world->io.run_for(std::chrono::microseconds(200));
     if (::poll(&p, 1, 0) == 1) return true;
-  } while (world_here->clock.now() < end);
+  } while (current_world->clock.now() < end);
   return false;
 }
 
@@ -66,7 +66,7 @@ int current_namespace() { return ::open("/proc/thread-self/ns/net", O_RDONLY | O
 
 }  // namespace
 
-std::string missing() {
+std::string skip_reason() {
   if (::geteuid() != 0) return "needs root";
   auto socket = netlink::open_socket(netlink::Protocol::netfilter);
   if (!socket) return socket.error().message;
@@ -159,28 +159,28 @@ Answer send_request(const Namespace& from, const std::string& address, std::uint
   from.run([&] { fd = open_socket(SOCK_STREAM | SOCK_NONBLOCK); });
   const auto to = address_of(address, port);
   Answer response;
-  response.number = ETIMEDOUT;
+  response.error = ETIMEDOUT;
   std::string text;
   if (::connect(fd, reinterpret_cast<const sockaddr*>(&to), sizeof to) != 0 &&
       errno != EINPROGRESS) {
-    response.number = errno;
+    response.error = errno;
   } else if (wait_for(fd, POLLOUT, milliseconds)) {
     int error = 0;
     socklen_t size = sizeof error;
     ::getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &size);
-    response.number = error;
+    response.error = error;
     std::array<char, 256> buffer{};
-    while (response.number == 0) {
+    while (response.error == 0) {
       if (!wait_for(fd, POLLIN, milliseconds)) {
-        response.number = ETIMEDOUT;
+        response.error = ETIMEDOUT;
         break;
       }
       const ssize_t n = ::recv(fd, buffer.data(), buffer.size(), 0);
-      if (n < 0) response.number = errno;
+      if (n < 0) response.error = errno;
       if (n <= 0) break;
       text.append(buffer.data(), static_cast<std::size_t>(n));
     }
-    if (response.number == 0) response = parse(text);
+    if (response.error == 0) response = parse(text);
   }
   ::close(fd);
   return response;
@@ -203,18 +203,18 @@ Answer UdpClient::send_request(const std::string& address, std::uint16_t port, i
   return parse({buffer.data(), static_cast<std::size_t>(n)});
 }
 
-std::map<std::string, int> spread(const Namespace& from, const std::string& address,
+std::map<std::string, int> count_responses(const Namespace& from, const std::string& address,
                                   std::uint16_t port, int times) {
   std::map<std::string, int> count;
   for (int i = 0; i < times; ++i) {
     const auto response = send_request(from, address, port);
-    ++count[response.number == 0 ? response.name : fmt::format("error {}", response.number)];
+    ++count[response.error == 0 ? response.name : fmt::format("error {}", response.error)];
   }
   return count;
 }
 
-World::World() : outer(std::exchange(world_here, this)) {}
-World::~World() { world_here = outer; }
+World::World() : outer(std::exchange(current_world, this)) {}
+World::~World() { current_world = outer; }
 
 void World::join(std::thread& thread) {
   std::atomic<bool> ended = false;

@@ -16,7 +16,7 @@
 namespace skiff::lab {
 
 // Why these tests can not run here; empty when they can.
-std::string missing();
+std::string skip_reason();
 
 // A network namespace, held by its descriptor.
 class Namespace {
@@ -24,7 +24,7 @@ class Namespace {
   // The calling thread moves into a fresh one with lo up: the node. Threads started later live
   // there too.
   static Namespace enter_fresh();
-  // A fresh one beside; the calling thread stays where it is.
+  // Creates a namespace without entering it.
   static Namespace make();
   Namespace(Namespace&& other) noexcept : fd_(std::exchange(other.fd_, -1)) {}
   Namespace& operator=(Namespace&&) = delete;
@@ -55,7 +55,7 @@ class Server {
 
 struct Answer {
   std::string name, client;
-  int number = 0;  // errno when there was none
+  int error = 0;  // errno if there was no answer
 };
 // One TCP connection from inside a namespace. Gives up after `milliseconds`.
 Answer send_request(const Namespace& from, const std::string& address, std::uint16_t port,
@@ -74,7 +74,7 @@ class UdpClient {
 };
 
 // Returns the number of responses from each server.
-std::map<std::string, int> spread(const Namespace& from, const std::string& address,
+std::map<std::string, int> count_responses(const Namespace& from, const std::string& address,
                                   std::uint16_t port, int times);
 
 // An event loop with the real components. It keeps running while send_request() waits, because the

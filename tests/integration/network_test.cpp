@@ -35,7 +35,7 @@ TEST_CASE("pods of a node reach each other, the node and themselves") {
   CHECK(lab::send_request(node.home, at_b, 80).name == "b");
   CHECK(lab::send_request(a, node.network.gateway().to_string(), 81).client == at_a);
 
-  // Attached twice keeps the address; a restarted skiff knows who is there.
+  // A second attach keeps the address, and a restart recovers the attached pods.
   CHECK(node.attach("a", a) == at_a);
   network::Network again(node.world.env, network_options());
   REQUIRE(node.world.run(again.start(kRange)).has_value());
@@ -48,10 +48,10 @@ TEST_CASE("pods of a node reach each other, the node and themselves") {
   const auto left = node.world.run(again.recover({"b", "c"}));
   REQUIRE(left.has_value());
   CHECK(left->size() == 2);
-  CHECK(lab::send_request(b, at_a, 80, 300).number != 0);
+  CHECK(lab::send_request(b, at_a, 80, 300).error != 0);
   REQUIRE(node.world.run(again.detach("b")).has_value());
   REQUIRE(node.world.run(again.detach("b")).has_value());
-  // A pod's second life is in another namespace, with the address it had.
+  // A pod's new sandbox has another namespace, but the same address.
   const auto c2 = Namespace::make();
   const auto moved = node.world.run(again.attach({"c", c2.path()}));
   REQUIRE(moved.has_value());
@@ -71,7 +71,8 @@ TEST_CASE("a node keeps its pods when its pod CIDR changes") {
   CHECK(at_b == "10.42.7.2");
   CHECK(node.attach("a", a) == at_a);
   CHECK(lab::send_request(b, at_a, 80).client == at_b);
-  // Without pods of the former range its address goes, and services are reached with the new one.
+  // The old gateway address is removed with the last pod of its range, and Services use the new
+  // one.
   REQUIRE(node.world.run(node.network.detach("a")).has_value());
   REQUIRE(node.world.run(node.network.detach("b")).has_value());
   REQUIRE(node.world.run(node.network.start(*Prefix::parse("10.42.9.0/24"))).has_value());
@@ -143,32 +144,32 @@ TEST_CASE("a Service balances across its endpoints", "[services]") {
              return e.first.starts_with("s") && e.second >= 15;
            });
   };
-  CHECK(even(lab::spread(c.client, "10.43.0.10", 80, 120)));
-  CHECK(even(lab::spread(c.home, "10.43.0.10", 80, 120)));
-  CHECK(even(lab::spread(c.client, "10.42.0.1", 30080, 120)));
-  CHECK(even(lab::spread(c.home, "127.0.0.1", 30080, 120)));
+  CHECK(even(lab::count_responses(c.client, "10.43.0.10", 80, 120)));
+  CHECK(even(lab::count_responses(c.home, "10.43.0.10", 80, 120)));
+  CHECK(even(lab::count_responses(c.client, "10.42.0.1", 30080, 120)));
+  CHECK(even(lab::count_responses(c.home, "127.0.0.1", 30080, 120)));
   // A pod of the service reaches all three, itself too.
-  CHECK(even(lab::spread(c.pods[0], "10.43.0.10", 80, 120)));
-  // Pods see whom they talk to.
+  CHECK(even(lab::count_responses(c.pods[0], "10.43.0.10", 80, 120)));
+  // Pods see their clients' addresses.
   CHECK(lab::send_request(c.client, "10.43.0.10", 80).client == lab::seen_as("10.42.0.2"));
 
   SECTION("with one endpoint, a pod reaches itself") {
     c.put_slice("web", {1});
     c.settle();
-    CHECK(lab::spread(c.pods[1], "10.43.0.10", 80, 5) == std::map<std::string, int>{{"s1", 5}});
+    CHECK(lab::count_responses(c.pods[1], "10.43.0.10", 80, 5) == std::map<std::string, int>{{"s1", 5}});
   }
   SECTION("without endpoints, or at another port, connections are refused") {
     for (int i = 0; i < 20; ++i) {
-      CHECK(lab::send_request(c.client, "10.43.0.10", 81).number == ECONNREFUSED);
+      CHECK(lab::send_request(c.client, "10.43.0.10", 81).error == ECONNREFUSED);
     }
     lab::UdpClient udp(c.home);
-    // Refused a hop away, the kernel does not tell a socket that is not connected.
-    if (!lab::userspace()) CHECK(udp.send_request("10.43.0.10", 81).number != ETIMEDOUT);
+    // The kernel reports no ICMP error to an unconnected socket.
+    if (!lab::userspace()) CHECK(udp.send_request("10.43.0.10", 81).error != ETIMEDOUT);
     c.put_slice("web", {});
     c.settle();
-    CHECK(lab::send_request(c.client, "10.43.0.10", 80).number == ECONNREFUSED);
-    CHECK(lab::send_request(c.home, "10.43.0.10", 80).number == ECONNREFUSED);
-    CHECK(lab::send_request(c.home, "127.0.0.1", 30080).number == ECONNREFUSED);
+    CHECK(lab::send_request(c.client, "10.43.0.10", 80).error == ECONNREFUSED);
+    CHECK(lab::send_request(c.home, "10.43.0.10", 80).error == ECONNREFUSED);
+    CHECK(lab::send_request(c.home, "127.0.0.1", 30080).error == ECONNREFUSED);
     c.put_slice("web", {2});
     c.settle();
     CHECK(lab::send_request(c.client, "10.43.0.10", 80).name == "s2");
@@ -179,7 +180,7 @@ TEST_CASE("a Service balances across its endpoints", "[services]") {
     std::atomic<std::size_t> seen = 0;
     std::thread load([&] {
       while (!stop) {
-        for (const auto& [name, n] : lab::spread(c.client, "10.43.0.10", 80, 20)) count[name] += n;
+        for (const auto& [name, n] : lab::count_responses(c.client, "10.43.0.10", 80, 20)) count[name] += n;
         seen = count.size();
       }
     });
@@ -198,8 +199,8 @@ TEST_CASE("a Service balances across its endpoints", "[services]") {
   SECTION("a service that goes is gone") {
     REQUIRE(c.api.remove_now(client::resources::kServices.at("d", "web")).has_value());
     c.settle();
-    CHECK(lab::send_request(c.client, "10.43.0.10", 80, 300).number != 0);
-    CHECK(lab::send_request(c.home, "127.0.0.1", 30080).number == ECONNREFUSED);
+    CHECK(lab::send_request(c.client, "10.43.0.10", 80, 300).error != 0);
+    CHECK(lab::send_request(c.home, "127.0.0.1", 30080).error == ECONNREFUSED);
     CHECK(c.proxy.statistics().service_ports == 0);
   }
 }
@@ -210,23 +211,23 @@ TEST_CASE("a flushed table is rebuilt, and a restart does not interrupt traffic"
   c.put_service("web", "clusterIP: 10.43.0.10, ports: [{port: 80}]");
   c.put_slice("web", {0, 1});
   c.settle();
-  CHECK(lab::send_request(c.client, "10.43.0.10", 80).number == 0);
+  CHECK(lab::send_request(c.client, "10.43.0.10", 80).error == 0);
   auto socket = netlink::open_socket(netlink::Protocol::netfilter);
   REQUIRE(socket.has_value());
   nft::Batch flush(nft::Family::ipv4, "skiff-proxy");
   flush.delete_table();
   REQUIRE(nft::commit(**socket, std::move(flush)).has_value());
-  CHECK(lab::send_request(c.client, "10.43.0.10", 80, 300).number != 0);
+  CHECK(lab::send_request(c.client, "10.43.0.10", 80, 300).error != 0);
   c.put_slice("web", {0, 1, 2});
   c.settle();
-  CHECK(lab::spread(c.client, "10.43.0.10", 80, 60).size() == 3);
+  CHECK(lab::count_responses(c.client, "10.43.0.10", 80, 60).size() == 3);
   CHECK(c.proxy.statistics().rebuilds == 2);
 
   std::atomic<bool> stop = false;
   std::map<std::string, int> count;
   std::thread load([&] {
     while (!stop) {
-      for (const auto& [name, n] : lab::spread(c.client, "10.43.0.10", 80, 10)) count[name] += n;
+      for (const auto& [name, n] : lab::count_responses(c.client, "10.43.0.10", 80, 10)) count[name] += n;
     }
   });
   for (int i = 0; i < 5; ++i) {
@@ -253,19 +254,19 @@ TEST_CASE("session affinity", "[services]") {
                 "sessionAffinityConfig: {clientIP: {timeoutSeconds: 100}}");
   c.put_slice("web", {0, 1, 2});
   c.settle();
-  const auto count = lab::spread(c.client, "10.43.0.10", 80, 30);
+  const auto count = lab::count_responses(c.client, "10.43.0.10", 80, 30);
   REQUIRE(count.size() == 1);
   const int chosen = count.begin()->first[1] - '0';
-  // Its endpoint goes: the client moves, and stays where it moved to.
+  // When its endpoint is removed, the client moves to another and stays there.
   const std::vector<int> others{(chosen + 1) % 3, (chosen + 2) % 3};
   c.put_slice("web", others);
   c.settle();
-  const auto moved = lab::spread(c.client, "10.43.0.10", 80, 30);
+  const auto moved = lab::count_responses(c.client, "10.43.0.10", 80, 30);
   REQUIRE(moved.size() == 1);
   CHECK(moved.begin()->first != count.begin()->first);
   c.put_slice("web", {0, 1, 2});
   c.settle();
-  CHECK(lab::spread(c.client, "10.43.0.10", 80, 30) == moved);
+  CHECK(lab::count_responses(c.client, "10.43.0.10", 80, 30) == moved);
 }
 
 TEST_CASE("UDP flows move away from a removed endpoint", "[services]") {
@@ -325,14 +326,14 @@ TEST_CASE("external traffic policies and source ranges", "[services]") {
     CHECK(lab::send_request(outside, "10.43.0.10", 80).client == "10.42.0.1");
   }
   SECTION("source ranges guard the balancer's address") {
-    CHECK(lab::send_request(outside, "198.51.100.9", 80, 300).number == ETIMEDOUT);
+    CHECK(lab::send_request(outside, "198.51.100.9", 80, 300).error == ETIMEDOUT);
     c.put_service(
         "web",
         "type: LoadBalancer, clusterIP: 10.43.0.10, ports: [{port: 80, nodePort: 30080}], "
         "loadBalancerSourceRanges: [192.0.2.0/24]",
         "{loadBalancer: {ingress: [{ip: 198.51.100.9}]}}");
     c.settle();
-    CHECK(lab::send_request(outside, "198.51.100.9", 80).number == 0);
+    CHECK(lab::send_request(outside, "198.51.100.9", 80).error == 0);
   }
   SECTION("policy Local keeps the client's address, and drops where there is none") {
     const std::string local =
@@ -343,22 +344,22 @@ TEST_CASE("external traffic policies and source ranges", "[services]") {
     CHECK(lab::send_request(outside, "192.0.2.1", 30080).client == lab::seen_as("192.0.2.2"));
     c.put_slice("web", {0, 1}, "TCP", "nodeName: other");
     c.settle();
-    CHECK(lab::send_request(outside, "192.0.2.1", 30080, 300).number == ETIMEDOUT);
-    CHECK(lab::send_request(c.client, "10.42.0.1", 30080).number == 0);  // pods are inside
-    CHECK(lab::send_request(c.home, "192.0.2.1", 30080).number == 0);    // and so is the node
-    CHECK(lab::send_request(c.client, "10.43.0.10", 80).number == 0);
+    CHECK(lab::send_request(outside, "192.0.2.1", 30080, 300).error == ETIMEDOUT);
+    CHECK(lab::send_request(c.client, "10.42.0.1", 30080).error == 0);  // pods are inside
+    CHECK(lab::send_request(c.home, "192.0.2.1", 30080).error == 0);    // and so is the node
+    CHECK(lab::send_request(c.client, "10.43.0.10", 80).error == 0);
   }
   SECTION("loopback is not for strangers") {
     const lab::Server on_node(c.home, "node", 9999);
     CHECK(lab::send_request(c.home, "127.0.0.1", 9999).name == "node");
-    // A stranger that routes 127.0.0.0/8 to us instead of to itself.
+    // Another host that routes 127.0.0.0/8 to this node.
     REQUIRE(there->add_address(eth1->index, *Prefix::parse("192.0.2.3/24")).has_value());
     CHECK(lab::send_request(outside, "192.0.2.1", 9999).name == "node");
     outside.run([] { (void)netlink::write_sysctl("net/ipv4/conf/all/route_localnet", "1"); });
     netlink::RouteEntry loopback = everything;
     loopback.destination = *Prefix::parse("127.0.0.1/32");
     REQUIRE(there->add_route(loopback).has_value());
-    CHECK(lab::send_request(outside, "127.0.0.1", 9999, 300).number != 0);
+    CHECK(lab::send_request(outside, "127.0.0.1", 9999, 300).error != 0);
   }
 }
 
@@ -392,11 +393,11 @@ TEST_CASE("the cost of an update is constant with a thousand Services") {
     WARN(services << " services: " << whole << " bytes to build, " << bytes.back()
                   << " bytes for one change, "
                   << std::chrono::duration_cast<std::chrono::microseconds>(took).count() << " us");
-    CHECK(lab::spread(c.client, "10.43.0.1", 80, 60).size() == 3);
+    CHECK(lab::count_responses(c.client, "10.43.0.1", 80, 60).size() == 3);
     CHECK(lab::send_request(
               c.client, fmt::format("10.43.{}.{}", (services - 1) / 250, (services - 1) % 250 + 1),
               80)
-              .number == 0);
+              .error == 0);
   }
   CHECK(bytes[0] == bytes[1]);
 }
@@ -464,10 +465,10 @@ TEST_CASE("services prefer endpoints of the node's zone", "[services]") {
           c.addresses[0], c.addresses[1])));
   zone("here");
   c.settle();
-  CHECK(lab::spread(c.client, "10.43.0.9", 80, 10) == std::map<std::string, int>{{"s0", 10}});
+  CHECK(lab::count_responses(c.client, "10.43.0.9", 80, 10) == std::map<std::string, int>{{"s0", 10}});
   zone("there");
   c.settle();
-  CHECK(lab::spread(c.client, "10.43.0.9", 80, 10) == std::map<std::string, int>{{"s1", 10}});
+  CHECK(lab::count_responses(c.client, "10.43.0.9", 80, 10) == std::map<std::string, int>{{"s1", 10}});
 }
 
 TEST_CASE("host ports", "[services]") {
@@ -496,7 +497,7 @@ TEST_CASE("host ports", "[services]") {
   now.grace_period_seconds = 0;
   REQUIRE(c.api.remove_now(client::resources::kPods.at("d", "p1"), now).has_value());
   c.settle();
-  CHECK(lab::send_request(c.client, node, 5000, 300).number == ECONNREFUSED);
+  CHECK(lab::send_request(c.client, node, 5000, 300).error == ECONNREFUSED);
 }
 
 namespace {
@@ -539,7 +540,7 @@ double seconds_to_send(const Namespace& from, const Namespace& to, const std::st
 
 }  // namespace
 
-// However slow the machine, more than the limit cannot pass: only the least time is looked at.
+// Checks only the minimum time, which holds however slow the machine is.
 TEST_CASE("bandwidth limits apply to ingress and egress") {
   SKIP_UNLESS_ABLE();
   Node node;
@@ -551,7 +552,7 @@ TEST_CASE("bandwidth limits apply to ingress and egress") {
   INFO((attached ? "" : attached.error().message));
   REQUIRE(attached.has_value());
   const std::string at_other = node.attach("other", other);
-  // A megabyte a second, but for what the bucket lets through at once.
+  // A megabyte a second, apart from the initial burst.
   if (limits.egress != 0) {
     CHECK(seconds_to_send(slow, other, at_other) > 0.4);
   } else {

@@ -10,7 +10,7 @@ namespace {
 
 // Pods red/a, red/b, blue/c, blue/d on one node; each answers on ports 80 ("http") and 81. Their
 // label `app` is their name, their namespaces' label `team` the namespace's.
-struct Guarded : lab::Node {
+struct PolicyFixture : lab::Node {
   struct Pod {
     std::string ns, name;
     Namespace space = Namespace::make();
@@ -23,7 +23,7 @@ struct Guarded : lab::Node {
   TaskGroup group{world.io.get_executor()};
   std::vector<Pod> pods;
 
-  Guarded() {
+  PolicyFixture() {
     for (const char* ns : {"red", "blue"}) {
       create(client::resources::kNamespaces,
              fmt::format("{{metadata: {{name: {0}, labels: {{team: {0}}}}}}}", ns));
@@ -33,9 +33,9 @@ struct Guarded : lab::Node {
     for (const char* name : {"a", "b"}) add_pod("red", name);
     for (const char* name : {"c", "d"}) add_pod("blue", name);
   }
-  Guarded(const Guarded&) = delete;
-  Guarded& operator=(const Guarded&) = delete;
-  ~Guarded() {
+  PolicyFixture(const PolicyFixture&) = delete;
+  PolicyFixture& operator=(const PolicyFixture&) = delete;
+  ~PolicyFixture() {
     group.cancel();
     world.run(group.join());
   }
@@ -91,7 +91,7 @@ struct Guarded : lab::Node {
     return *std::find_if(pods.begin(), pods.end(), [&](const Pod& p) { return p.name == name; });
   }
   bool reaches(std::string_view from, std::string_view to, std::uint16_t port = 80) const {
-    return lab::send_request(pod(from).space, pod(to).address, port, 150).number == 0;
+    return lab::send_request(pod(from).space, pod(to).address, port, 150).error == 0;
   }
   // Returns the clients that each pod accepts: "a: abcd, b: ab, ...".
   std::string table() const {
@@ -108,7 +108,7 @@ struct Guarded : lab::Node {
 
 TEST_CASE("NetworkPolicies allow and deny connections") {
   SKIP_UNLESS_ABLE();
-  Guarded g;
+  PolicyFixture g;
   CHECK(g.table() == "a: abcd, b: abcd, c: abcd, d: abcd");
 
   SECTION("closed to everyone but themselves and the node") {
@@ -124,7 +124,7 @@ TEST_CASE("NetworkPolicies allow and deny connections") {
             "podSelector: {}, policyTypes: [Ingress], ingress: [{from: [{namespaceSelector: "
             "{matchLabels: {team: blue}}, podSelector: {matchLabels: {app: c}}}]}]");
     CHECK(g.table() == "a: abc, b: bc, c: abcd, d: abcd");
-    // A pod that comes later is closed before its first packet.
+    // A new pod is isolated before its first packet.
     g.add_pod("red", "e");
     CHECK_FALSE(g.reaches("a", "e"));
     CHECK(g.reaches("c", "e"));
@@ -134,7 +134,7 @@ TEST_CASE("NetworkPolicies allow and deny connections") {
   SECTION("closed inside") {
     g.apply("blue", "deny", "podSelector: {matchLabels: {app: c}}, policyTypes: [Egress]");
     CHECK(g.table() == "a: abd, b: abd, c: abcd, d: abd");
-    CHECK(lab::send_request(g.pod("c").space, g.network.gateway().to_string(), 80, 150).number ==
+    CHECK(lab::send_request(g.pod("c").space, g.network.gateway().to_string(), 80, 150).error ==
           ETIMEDOUT);
     g.apply("blue", "block",
             fmt::format("podSelector: {{}}, policyTypes: [Egress], egress: [{{to: [{{ipBlock: "
@@ -164,7 +164,7 @@ TEST_CASE("NetworkPolicies allow and deny connections") {
 
 TEST_CASE("a large policy does not affect other namespaces") {
   SKIP_UNLESS_ABLE();
-  Guarded g;
+  PolicyFixture g;
   const auto list = [](unsigned count, std::string_view pattern) {
     std::string out;
     for (unsigned i = 0; i < count; ++i) {
@@ -207,7 +207,7 @@ TEST_CASE("a large policy does not affect other namespaces") {
 
 TEST_CASE("allowed egress is still subject to ingress policies") {
   SKIP_UNLESS_ABLE();
-  Guarded g;
+  PolicyFixture g;
   g.apply("red", "out", "podSelector: {}, policyTypes: [Egress], egress: [{}]");
   g.apply("blue", "deny", "podSelector: {}");
   g.add_pod("blue", "e");

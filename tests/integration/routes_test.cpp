@@ -16,7 +16,7 @@ using lab::Namespace;
 using netlink::Prefix;
 
 TEST_CASE("routes to other nodes' pods are created and repaired") {
-  if (const auto reason = lab::missing(); !reason.empty()) SKIP(reason);
+  if (const auto reason = lab::skip_reason(); !reason.empty()) SKIP(reason);
   const auto home = Namespace::enter_fresh();
   lab::World world;
   auto route = netlink::Route::open();
@@ -61,7 +61,7 @@ TEST_CASE("routes to other nodes' pods are created and repaired") {
     }
     return out;
   };
-  const auto become = [&](const std::string& wanted) {
+  const auto wait_for_routes = [&](const std::string& wanted) {
     for (int i = 0; i < 1000 && have() != wanted; ++i) {
       world.io.restart();
       world.io.run_for(10ms);
@@ -76,35 +76,35 @@ TEST_CASE("routes to other nodes' pods are created and repaired") {
     REQUIRE(api.create_now(client::resources::kNodes.at("", name), std::move(object)).has_value());
   };
   const std::string others = "10.42.8.0/24>192.0.2.8 ";
-  CHECK(become(others) == others);  // stale routes were removed
+  CHECK(wait_for_routes(others) == others);  // stale routes were removed
   put("me", "10.42.0.0/24", "192.0.2.1");
   put("a", "10.42.1.0/24", "192.0.2.2");
   put("far", "10.42.2.0/24", "198.51.100.2");
   put("b", "10.42.8.0/24", "192.0.2.3");  // already routed by the administrator
   const std::string both = "10.42.1.0/24>192.0.2.2 " + others;
-  CHECK(become(both) == both);
-  // Taken away by hand, and with the link.
+  CHECK(wait_for_routes(both) == both);
+  // Routes are repaired after a manual deletion, and after the link goes down.
   REQUIRE(route->delete_route(make("10.42.1.0/24", "192.0.2.2", 0)).error().code ==
           Code::not_found);
   REQUIRE(
       route->delete_route(make("10.42.1.0/24", "192.0.2.2", network::kRouteProtocol)).has_value());
-  CHECK(become(both) == both);
+  CHECK(wait_for_routes(both) == both);
   netlink::LinkChange down;
   down.up = false;
   REQUIRE(route->change_link(here->index, down).has_value());
-  CHECK(become("").empty());
+  CHECK(wait_for_routes("").empty());
   REQUIRE(route->change_link(here->index, up).has_value());
-  CHECK(become("10.42.1.0/24>192.0.2.2 10.42.8.0/24>192.0.2.3 ") ==
+  CHECK(wait_for_routes("10.42.1.0/24>192.0.2.2 10.42.8.0/24>192.0.2.3 ") ==
         "10.42.1.0/24>192.0.2.2 10.42.8.0/24>192.0.2.3 ");
   REQUIRE(api.remove_now(client::resources::kNodes.at("", "a")).has_value());
-  CHECK(become("10.42.8.0/24>192.0.2.3 ") == "10.42.8.0/24>192.0.2.3 ");
+  CHECK(wait_for_routes("10.42.8.0/24>192.0.2.3 ") == "10.42.8.0/24>192.0.2.3 ");
   group.cancel();
   world.run(group.join());
 }
 
 // Two nodes, each with its own network, and a router between them.
 TEST_CASE("a tunnel leads to the pods of nodes behind a router") {
-  if (const auto reason = lab::missing(); !reason.empty()) SKIP(reason);
+  if (const auto reason = lab::skip_reason(); !reason.empty()) SKIP(reason);
   const auto home = Namespace::enter_fresh();
   const auto router = Namespace::make(), far = Namespace::make();
   lab::World world;

@@ -81,7 +81,7 @@ RuntimeFixture::~RuntimeFixture() {
     close();
   }
   std::error_code ignored;
-  // Nothing may be mounted below any more; if something is, it is left for the eye to see.
+  // If anything is still mounted below the directory, it is kept for inspection.
   if (read_file("/proc/self/mounts").find(dir_) == std::string::npos) fs::remove_all(dir_, ignored);
   auto cgroups = sys::make_cgroups(sys::real_system(), options().cgroup_parent);
   if (cgroups) (void)(*cgroups)->remove("");
@@ -123,7 +123,7 @@ void RuntimeFixture::drive(const bool& done) {
       io_.restart();
     }
   }
-  // The task's own end, and what it woke.
+  // Runs the handlers that the task's completion has queued.
   while (io_.poll_one() > 0) {
   }
 }
@@ -163,12 +163,12 @@ runtime::SandboxConfig RuntimeFixture::sandbox_config(const std::string& name) c
   return c;
 }
 
-runtime::ContainerConfig RuntimeFixture::command(std::vector<std::string> words) const {
+runtime::ContainerConfig RuntimeFixture::command(std::vector<std::string> arguments) const {
   runtime::ContainerConfig c;
   c.name = "main";
   c.image = "busybox:test";
   c.rootfs = rootfs();
-  c.command = std::move(words);
+  c.command = std::move(arguments);
   return c;
 }
 
@@ -200,9 +200,9 @@ std::string RuntimeFixture::output(const std::string& container_id) const {
   std::string line;
   std::string out;
   while (std::getline(lines, line)) {
-    std::istringstream words(line);
+    std::istringstream fields(line);
     std::string time, stream, tag;
-    words >> time >> stream >> tag;
+    fields >> time >> stream >> tag;
     out += line.substr(time.size() + stream.size() + tag.size() + 3);
     if (tag == "F") out += "\n";
   }

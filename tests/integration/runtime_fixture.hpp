@@ -26,7 +26,7 @@ class RuntimeFixture {
   RuntimeFixture(const RuntimeFixture&) = delete;
   RuntimeFixture& operator=(const RuntimeFixture&) = delete;
 
-  // Lets go of the runtime and takes hold again, as a restarted skiff does.
+  // Closes and reopens the runtime, as a restart of skiff does.
   void restart();
   void open();
   void close();
@@ -47,14 +47,14 @@ class RuntimeFixture {
 
   runtime::SandboxConfig sandbox_config(const std::string& name = "pod") const;
   runtime::ContainerConfig shell(const std::string& script) const;
-  runtime::ContainerConfig command(std::vector<std::string> words) const;
+  runtime::ContainerConfig command(std::vector<std::string> arguments) const;
   std::string sandbox();
-  // Creates and starts; the id.
+  // Creates and starts a container, and returns its ID.
   std::string start(const std::string& sandbox_id, runtime::ContainerConfig config);
   runtime::ContainerStatus wait_exit(const std::string& id);
   std::string log(const std::string& container_id) const;     // as written
   std::string output(const std::string& container_id) const;  // contents only, joined
-  // Runs a script to its end in a new container of `sandbox_id`; its output.
+  // Runs a script in a new container of `sandbox_id`, and returns its output.
   std::string sh(const std::string& sandbox_id, const std::string& script);
 
   // Returns the host resources that this fixture has leaked.

@@ -33,7 +33,7 @@ TEST_CASE("a container runs to completion and reports its exit status") {
     CHECK(*status.started_at <= *status.finished_at);
     CHECK(status.created_at <= *status.started_at);
   }
-  // The first process of a PID namespace dies of no signal from within but SIGKILL from outside.
+  // PID 1 ignores signals from its own PID namespace, but SIGKILL from outside ends it.
   std::string id = f.start(pod, f.command({"/bin/sleep", "1000"}));
   auto running = *f.runtime().container_status(id);
   REQUIRE(running.pid > 0);

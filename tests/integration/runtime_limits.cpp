@@ -17,7 +17,7 @@ TEST_CASE("memory beyond the limit is OOMKilled") {
   auto status = f.wait_exit(id);
   CHECK(status.exit_code == 137);
   CHECK(status.reason == "OOMKilled");
-  // A killed child counts too, though the container itself ends well.
+  // A killed child counts too, though the container itself exits with 0.
   auto parent = f.shell("tail -n 1 /dev/zero; true");
   parent.resources.memory_limit_bytes = 32 << 20;
   id = f.start(pod, parent);

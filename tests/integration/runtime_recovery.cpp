@@ -93,7 +93,7 @@ TEST_CASE("kill -9 of skiff leaves containers running") {
   };
   auto count = lines();
   ::usleep(1'500'000);
-  CHECK(lines() > count);  // it went on, and its log with it
+  CHECK(lines() > count);  // the container kept running and logging
   f.open();
   auto now = *f.runtime().container_status(container);
   CHECK(now.state == ContainerState::running);
@@ -175,7 +175,7 @@ TEST_CASE("partially created sandboxes and containers are removed") {
     ::truncate((f.state_dir() + "/sandboxes/" + pod + "/sandbox.json").c_str(), 10);
     f.open();
     CHECK(f.runtime().list_sandboxes().empty());
-    // Its group is swept all the same, though its record named no pod.
+    // Its cgroup is removed, although its record named no pod.
     for (const auto& left : f.leftovers()) FAIL_CHECK(left);
   }
 }

@@ -1,4 +1,4 @@
-// What clients of the Kubernetes API were told, and its comparison with what was committed.
+// The responses that clients of the Kubernetes API received, and their comparison with the commits.
 #pragma once
 
 #include <map>

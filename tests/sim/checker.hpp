@@ -48,7 +48,7 @@ class Checker {
     store::Range range;
     std::optional<std::pair<std::string, std::string>> attribute;
     store::Revision after = 0;
-    store::Revision loaded = 0;  // up to here the server knew the past from its disk only
+    store::Revision loaded = 0;  // the server loaded revisions up to this from its disk
     store::Revision until = 0;   // bookmark, or the last event
     std::vector<store::Event> events;
   };

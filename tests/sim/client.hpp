@@ -52,7 +52,7 @@ class Client {
   int preferred_server_ = 0;
 };
 
-// Follows a range through every break, as an informer does.
+// Watches a range, and resumes after each interruption, as an informer does.
 class Watcher {
  public:
   Watcher(ClientContext& context, int host);

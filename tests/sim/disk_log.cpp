@@ -35,7 +35,7 @@ class Queue {
     Queue& queue_;
     std::uint64_t ticket_;
   };
-  std::uint64_t handle() {
+  std::uint64_t enqueue() {
     waiting_.push_back(next_);
     return next_++;
   }
@@ -57,7 +57,7 @@ class DiskLog final : public store::Log {
         view_(file.stable),
         queue_(disk.world().executor()) {
     file_.torn.reset();
-    for (const LogWrite& write : file_.cache) apply(view_, write);  // the machine went on
+    for (const LogWrite& write : file_.cache) apply(view_, write);  // the page cache has survived
   }
 
   Task<Result<Recovered>> replay(std::function<void(Record)> on_record) override;
@@ -72,7 +72,7 @@ class DiskLog final : public store::Log {
   Task<Result<void>> replace(Recovered at, std::vector<Record> state) override;
 
  private:
-  Task<Result<void>> put(LogWrite write);  // in its turn
+  Task<Result<void>> put(LogWrite write);  // requires the head of the queue
   Task<Result<void>> flush();
   LogWrite make_write(const store::Records& records, bool all);
   void update_view(const store::Records& records, const LogWrite& write);
@@ -191,7 +191,7 @@ void DiskLog::mark_synced() {
 }
 
 Task<Result<void>> DiskLog::append(store::Records records) {
-  const Queue::Ticket ticket(queue_, queue_.handle());
+  const Queue::Ticket ticket(queue_, queue_.enqueue());
   while (!ticket.ready()) co_await queue_.changed();
   const LogWrite write = make_write(records, false);
   auto outcome = co_await put(write);
@@ -202,7 +202,7 @@ Task<Result<void>> DiskLog::append(store::Records records) {
 }
 
 Task<Result<void>> DiskLog::compact(Revision revision) {
-  const Queue::Ticket ticket(queue_, queue_.handle());
+  const Queue::Ticket ticket(queue_, queue_.enqueue());
   while (!ticket.ready()) co_await queue_.changed();
   if (revision <= view_.compacted) co_return Result<void>();
   disk_.world().count(Count::compactions);
@@ -223,13 +223,13 @@ Task<Result<void>> DiskLog::flush() {
 }
 
 Task<Result<void>> DiskLog::sync() {
-  const Queue::Ticket ticket(queue_, queue_.handle());
+  const Queue::Ticket ticket(queue_, queue_.enqueue());
   while (!ticket.ready()) co_await queue_.changed();
   co_return co_await flush();
 }
 
 Task<Result<void>> DiskLog::close() {
-  const Queue::Ticket ticket(queue_, queue_.handle());
+  const Queue::Ticket ticket(queue_, queue_.enqueue());
   while (!ticket.ready()) co_await queue_.changed();
   auto outcome = co_await flush();
   if (!outcome) co_return outcome;
@@ -242,7 +242,7 @@ Task<Result<void>> DiskLog::close() {
 }
 
 Task<Result<void>> DiskLog::replace(Recovered at, std::vector<Record> state) {
-  const Queue::Ticket ticket(queue_, queue_.handle());
+  const Queue::Ticket ticket(queue_, queue_.enqueue());
   while (!ticket.ready()) co_await queue_.changed();
   LogWrite write;
   write.replaced = at;
@@ -324,7 +324,7 @@ void apply(LogState& state, const LogWrite& write) {
     state.compacted = write.replaced->compacted;
     state.reserved_revision = write.replaced->revision;
     state.clean = false;
-    // Numbering goes on where the other state stood, even when its newest key was erased.
+    // Revisions continue from those of the installed state, even if its newest key was erased.
     for (const Record& r : *write.records) state.records.insert_or_assign(r.item->modified, r);
     return;
   }

@@ -30,7 +30,7 @@ struct LogState {
 // One write to it.
 struct LogWrite {
   store::Records records;                    // null: none
-  std::optional<store::Recovered> replaced;  // with `records`: all there is
+  std::optional<store::Recovered> replaced;  // if set, `records` are the whole state
   store::Revision compact = 0;
   store::Revision reserved_revision = 0;
   std::optional<bool> clean;

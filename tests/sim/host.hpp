@@ -51,7 +51,7 @@ class Disk {
   struct Behavior {
     Duration min_latency = std::chrono::microseconds(100);
     Duration max_latency = std::chrono::milliseconds(4);
-    double error = 0;  // chance of an I/O error a write
+    double error = 0;  // probability of an I/O error per write
     double read_error = 0;
     bool full = false;
   };

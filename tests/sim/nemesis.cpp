@@ -89,7 +89,7 @@ void Nemesis::partition(bool one_way) {
   std::vector<int> left;
   std::vector<int> right;
   if (Node* leader = rng_.chance(0.4) ? find_leader() : nullptr; leader != nullptr) {
-    // The leader, perhaps with some clients that believe in it.
+    // Isolates the leader, sometimes with some clients.
     for (const int h : hosts) {
       const bool with = h == leader->host() || (h >= 100 && rng_.chance(0.3));
       (with ? left : right).push_back(h);
@@ -216,7 +216,7 @@ void Nemesis::change_members() {
   context_.world.tasks.spawn("members", task(this, &random_node()));
 }
 
-// A server is taken out and comes back as another, with an empty disk.
+// Removes a server, and adds it again with a new ID and an empty disk.
 Task<void> Nemesis::replace_member(Node& node) {
   World& world = context_.world;
   const raft::Id id = node.address().id;
@@ -248,7 +248,7 @@ Task<void> Nemesis::replace_member(Node& node) {
   }
   node.kill();
   if (!healed_) co_await world.sleep(fault_duration());
-  node.kill();  // whoever started it again did not know
+  node.kill();  // it may have been restarted meanwhile
   node.leaving = false;
   node.wipe(id + 100 + ++id_counter_);
   node.start(raft::Start::join);

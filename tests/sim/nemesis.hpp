@@ -15,7 +15,7 @@ class Nemesis {
   Nemesis(ClientContext& context, std::vector<std::unique_ptr<Node>>& nodes,
           std::vector<int> clients, bool shared, std::uint32_t disabled_faults);
   Task<void> run();
-  // Everything works again; what is down is started.
+  // Ends all faults, and starts the servers that are down.
   void heal();
 
  private:

@@ -228,7 +228,7 @@ Task<void> Node::tear_down(ProcessPtr p, bool graceful) {
   *ended = true;
   if (graceful && p->liveness->alive) {
     p->liveness->alive = false;
-    log_file_.crash(world_, rng_, host_);  // the machine goes on: only open writes are in doubt
+    log_file_.crash(world_, rng_, host_);  // only unfinished writes are in doubt
     entries_file_.crash(world_, rng_, host_);
     if (process_ == p) process_.reset();
   }

@@ -66,7 +66,7 @@ struct Stream {
   };
   std::deque<Message> arrived;
   std::size_t in_flight = 0;
-  store::Revision loaded = 0;      // up to here the server knows the past from its disk only
+  store::Revision loaded = 0;      // the server loaded revisions up to this from its disk
   std::optional<Error> end_error;  // delivered after the messages in `arrived`
   bool broken = false;             // something was lost on the way: nothing after it arrives
   bool abandoned = false;          // nobody reads any more

@@ -5,9 +5,9 @@
 
 namespace skiff::sim {
 
-// The servers' network as one process sees it.
 inline constexpr std::size_t kMaxInFlight = 256;  // frames to one peer
 
+// The servers' network as one process sees it.
 class Node::Port final : public raft::Network {
  public:
   Port(Node& node, LivenessPtr liveness) : node_(node), liveness_(std::move(liveness)) {}
@@ -66,7 +66,7 @@ struct Node::Process {
   std::shared_ptr<Api> api;  // runs in `tasks`; shared because its type is incomplete here
   bool serving = false;
   bool stopping = false;
-  store::Revision loaded = 0;          // up to here it has read its state, not seen it happen
+  store::Revision loaded = 0;          // revisions up to this were loaded, not published
   store::Revision last_published = 0;  // the revision of the last event
   TaskGroup opening;
   TaskGroup reporters;  // end with the store

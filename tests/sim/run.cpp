@@ -156,7 +156,7 @@ void Run::ensure_voter(Node& leader, Node& node) {
   }
   world_.note(found == nullptr ? "add" : "promote", node.host(), static_cast<std::int64_t>(id));
   changing_members_ = true;
-  world_.after(10s, [this] { changing_members_ = false; });  // its server may die under it
+  world_.after(10s, [this] { changing_members_ = false; });  // the leader may crash meanwhile
   leader.run("tend", task(this, leader.raft(), node.address(), found == nullptr));
 }
 
@@ -177,7 +177,8 @@ void Run::remove_stale_members(Node& leader) {
   }
 }
 
-// Checks that there is at most one leader per term, and that no intact database is doubted.
+// Checks that there is at most one leader per term, and that no intact database is reported as
+// damaged.
 Task<void> Run::check_raft_invariants() {
   for (;;) {
     co_await world_.sleep(25ms);
@@ -205,7 +206,7 @@ Task<void> Run::check_raft_invariants() {
 
 bool Run::recovered() {
   for (const auto& node : nodes_) {
-    if (!node->running()) node->start(raft::Start::join);  // it was on its way down
+    if (!node->running()) node->start(raft::Start::join);  // it was shutting down
   }
   Revision at = 0;
   for (const auto& node : nodes_) {

@@ -34,7 +34,7 @@ constexpr std::string_view kUsage =
 
 char crash_message[64];
 
-// An assertion of the product ends the process: say with which seed.
+// Prints the seed when a failed assertion ends the process.
 void on_fatal_signal(int signal) {
   [[maybe_unused]] const auto n = ::write(2, crash_message, std::strlen(crash_message));
   std::signal(signal, SIG_DFL);

@@ -68,7 +68,7 @@ void Watcher::finish_segment() {
   segment_ = {};
 }
 
-// Watches at one server until the stream breaks, or for as long as this client likes.
+// Watches at one server until the stream breaks, or for a random time.
 Task<void> Watcher::follow() {
   Node& node = *rng_.pick(context_.servers);
   const auto stream = std::make_shared<Stream>(context_.world.executor());

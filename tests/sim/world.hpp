@@ -70,7 +70,7 @@ std::string_view name_of(Count count);
 bool is_fault(Count count);
 
 struct Violation {
-  std::string rule;  // a word, e.g. "lost-write"
+  std::string rule;  // such as "lost-write"
   std::string text;
   Duration when{};
 };

@@ -11,7 +11,7 @@
 
 namespace skiff::api::test {
 
-// Bytes to decide by; zeros once they have run out.
+// Derives choices from bytes, and from zeros once they run out.
 class Choices {
  public:
   explicit Choices(std::span<const std::uint8_t> bytes) : bytes_(bytes) {}
@@ -30,7 +30,7 @@ class Choices {
 
 class ObjectMaker {
  public:
-  explicit ObjectMaker(Choices& choices) : choices_(choices), wild_(choices.one_in(2)) {}
+  explicit ObjectMaker(Choices& choices) : choices_(choices), allow_invalid_(choices.one_in(2)) {}
 
   Value object(const Type& type, int depth) {
     Value out = Value::object();
@@ -44,7 +44,7 @@ class ObjectMaker {
   }
 
   Value field(const Field& f, int depth) {
-    if (wild_ && choices_.one_in(60)) return anything();
+    if (allow_invalid_ && choices_.one_in(60)) return anything();
     if (!f.enums.empty() && f.kind == Kind::string)
       return Value(f.enums[choices_.below(f.enums.size())]);
     if (f.kind == Kind::list) {
@@ -75,14 +75,14 @@ class ObjectMaker {
       case Kind::number:
         return 0.5;
       case Kind::bytes:
-        return wild_ && choices_.one_in(8) ? "!" : "YWJj";
+        return allow_invalid_ && choices_.one_in(8) ? "!" : "YWJj";
       case Kind::quantity:
         return quantity();
       case Kind::int_or_string:
         return choices_.one_in(2) ? Value(number()) : Value(choices_.one_in(2) ? "25%" : "http");
       case Kind::time:
       case Kind::micro_time:
-        return wild_ && choices_.one_in(8) ? "soon" : "2026-01-02T03:04:05Z";
+        return allow_invalid_ && choices_.one_in(8) ? "soon" : "2026-01-02T03:04:05Z";
       case Kind::list:
         return Value::array({text()});
       case Kind::any:
@@ -94,12 +94,12 @@ class ObjectMaker {
 
   std::int64_t number() {
     static constexpr std::int64_t kNumbers[] = {0, 1, 2, 80, -1, 65536, 2147483647, 1LL << 40U};
-    return kNumbers[choices_.below(std::size(kNumbers) - (wild_ ? 0 : 1))];
+    return kNumbers[choices_.below(std::size(kNumbers) - (allow_invalid_ ? 0 : 1))];
   }
   const char* quantity() {
     static constexpr const char* kQuantities[] = {"1",   "500m", "1Gi", "0.1", "-1",
                                                   "10u", "1e3",  "x",   ""};
-    return kQuantities[choices_.below(std::size(kQuantities) - (wild_ ? 0 : 2))];
+    return kQuantities[choices_.below(std::size(kQuantities) - (allow_invalid_ ? 0 : 2))];
   }
   const char* text() {
     static constexpr const char* kTexts[] = {
@@ -129,7 +129,7 @@ class ObjectMaker {
   }
 
   Choices& choices_;
-  bool wild_;  // also makes what does not decode
+  bool allow_invalid_;  // also generates values that do not decode
 };
 
 // Describes the first difference between two texts.

@@ -20,7 +20,7 @@ struct Loop {
   BlockingPool blocking{1};
   Env env{io.get_executor(), &clock, &random, &metrics, &blocking};
 
-  // Runs until `body` is done; two minutes are a hang.
+  // Runs `body` to completion, for at most two minutes.
   void run(Task<void> body) {
     TaskGroup group(io.get_executor());
     group.spawn("test", std::move(body));
@@ -69,7 +69,7 @@ class Mirror final : public store::LogListener {
       items[record.item->key] = record.item;
     }
   }
-  // Waits until it was delivered.
+  // Waits until the revision has been delivered.
   Task<void> reach(store::Revision wanted) {
     while (revision < wanted) co_await changed.wait();
   }
@@ -125,7 +125,7 @@ inline store::Op erase(std::string key, std::optional<store::Revision> expect = 
   return op;
 }
 
-// Short, so that tests of outages are.
+// Uses short timeouts, so that tests of outages are fast.
 inline EtcdOptions options_for(const std::string& url) {
   EtcdOptions options;
   options.endpoints = {url};

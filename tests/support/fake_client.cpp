@@ -323,7 +323,7 @@ Task<Result<std::unique_ptr<client::WatchStream>>> FakeClient::watch(Ref ref, Li
   co_await yield();
   SKIFF_CO_TRY(const Filter filter, filter_for(ref, options));
   const std::int64_t after = client::parse_revision(options.resource_version);
-  if (after < forgotten_) co_return Error{Code::expired, "too old resource version"};
+  if (after < compacted_) co_return Error{Code::expired, "too old resource version"};
   auto stream = std::make_unique<Stream>(this, type_key(ref), filter);
   for (const Event& event : history_) {
     if (event.event.revision > after) stream->offer(event);
@@ -369,7 +369,7 @@ Task<std::vector<Result<ObjectPtr>>> FakeClient::batch(std::vector<Write> writes
 void FakeClient::break_watches(Error error, bool forget_history) {
   if (forget_history) {
     history_.clear();
-    forgotten_ = revision;
+    compacted_ = revision;
   }
   for (Stream* stream : streams_) {
     stream->broken = error;

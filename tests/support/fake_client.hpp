@@ -38,8 +38,7 @@ class FakeClient final : public client::Client {
                                  client::DeleteOptions options = client::DeleteOptions()) override;
   Task<std::vector<Result<ObjectPtr>>> batch(std::vector<client::Write> writes) override;
 
-  // The same at once, for the test itself. apply creates, or replaces spec, labels and so on of
-  // what is there (status too when the document has one).
+  // Synchronous forms, for the test itself.
   ObjectPtr find(const Ref& ref) const;
   std::vector<ObjectPtr> all(const Ref& ref) const;  // by namespace and name
   Result<ObjectPtr> create_now(const Ref& ref, Value object);
@@ -51,7 +50,7 @@ class FakeClient final : public client::Client {
   // Every later watch of a revision up to now fails with expired; running ones break with `error`.
   void break_watches(Error error, bool forget_history);
 
-  // Asked before every write ("create", "update", "patch", "remove"); an Error refuses it.
+  // Called before every write ("create", "update", "patch", "remove"); an Error refuses it.
   std::function<std::optional<Error>(std::string_view verb, const Ref& ref)> check_admission;
 
   bool watches_are_silent = false;  // running watches miss the changes made meanwhile
@@ -82,7 +81,7 @@ class FakeClient final : public client::Client {
   Env env_;
   std::map<std::string, Objects> objects_;
   std::vector<Event> history_;
-  std::int64_t forgotten_ = 0;
+  std::int64_t compacted_ = 0;
   std::list<Stream*> streams_;
 };
 

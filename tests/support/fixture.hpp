@@ -29,7 +29,7 @@ struct Directory {
   std::string path;
 };
 
-// Runs `task` to its end; time passes as far as it must.
+// Runs `task` to completion, advancing virtual time as needed.
 template <class T>
 T finish(Loop& loop, Task<T> task) {
   std::optional<T> out;

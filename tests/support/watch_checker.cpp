@@ -49,7 +49,7 @@ std::string WatchChecker::started(std::int64_t after) {
 
 std::string WatchChecker::event(const WatchedChange& change) {
   if (stretches_.empty()) return "an event before the watch began: " + describe(change);
-  if (!mine(change.key)) return "an event of another range: " + describe(change);
+  if (!in_range(change.key)) return "an event of another range: " + describe(change);
   if (change.revision <= position_) {
     return "repeated or out of order, at " + number(position_) + ": " + describe(change);
   }
@@ -85,7 +85,7 @@ std::string WatchChecker::finish() const {
   const auto& all = committed_.all();
   for (const Stretch& s : stretches_) {
     for (auto it = all.upper_bound(s.from); it != all.end() && it->first <= s.through; ++it) {
-      if (!mine(it->second.key)) continue;
+      if (!in_range(it->second.key)) continue;
       if (std::binary_search(s.shown.begin(), s.shown.end(), it->first)) continue;
       return "not shown between " + number(s.from) + " and " + number(s.through) + ": " +
              describe(it->second);

@@ -26,7 +26,7 @@ std::string describe(const WatchedChange& change);
 // the second.
 class CommittedChanges {
  public:
-  // A sentence when it contradicts what is known; else empty.
+  // Returns a message if the change contradicts a known one, or else "".
   std::string add(const WatchedChange& change);
   const std::map<std::int64_t, WatchedChange>& all() const { return changes_; }
 
@@ -35,30 +35,29 @@ class CommittedChanges {
 };
 
 // Follows one reader of the keys that begin with `prefix`, through all its watches. Every call
-// returns a sentence for what is wrong, or nothing.
+// returns a description of the violation, or "".
 class WatchChecker {
  public:
   WatchChecker(CommittedChanges& committed, std::string prefix)
       : committed_(committed), prefix_(std::move(prefix)) {}
 
-  // It listed at this revision, and saw these keys at these revisions. What it missed until here
-  // cannot be judged, but time must not run backwards.
+  // Records a list at this revision, with the revision of each key. Events missed before it are not
+  // checked, but the revision must not decrease.
   std::string listed(std::int64_t revision, const std::map<std::string, std::int64_t>& seen);
   // A watch begins after this revision: the reader's own position, or it would skip or repeat.
   std::string started(std::int64_t after);
   std::string event(const WatchedChange& change);
   std::string bookmark(std::int64_t revision);
 
-  // Every event and bookmark against everything committed. May be asked at any time: what is not
-  // known yet is judged when it is.
+  // Checks all events and bookmarks against the changes known so far. May be called repeatedly.
   std::string finish() const;
 
   std::int64_t position() const { return position_; }
   std::size_t events() const { return events_; }
 
  private:
-  bool mine(std::string_view key) const { return key.starts_with(prefix_); }
-  // A stretch of one reader's time without a list: every change of (from, through] was shown.
+  bool in_range(std::string_view key) const { return key.starts_with(prefix_); }
+  // The period between two lists, in which every change of (from, through] must be delivered.
   struct Stretch {
     std::int64_t from = 0;
     std::int64_t through = 0;

@@ -1,5 +1,5 @@
-// The simulated cluster: the real API server (without HTTP), controllers, scheduler and kubelets on
-// one event loop in virtual time. Components have their usual identities and permissions.
+// The simulated cluster: the real API server, controllers, scheduler and kubelets on one event loop
+// in virtual time. Components have their usual identities and permissions.
 #pragma once
 
 #include <memory>
