@@ -15,8 +15,9 @@ const std::map<std::string, std::string> kScalars = {
     {"quantity", "Value"},        {"intstr", "Value"},         {"any", "Value"}};
 
 // Keywords, and macros of the C library.
-const std::set<std::string> kReserved = {"bool",      "continue", "default",  "enum",  "int",
-                                         "namespace", "not",      "operator", "stdin", "template"};
+const std::set<std::string> kReserved = {"bool",   "continue",  "default", "enum",
+                                         "int",    "namespace", "not",     "operator",
+                                         "stderr", "stdin",     "stdout",  "template"};
 
 // "hostIPC" is host_ipc, "podCIDRs" pod_cidrs, "externalTrafficPolicy" external_traffic_policy.
 std::string snake_case(const std::string& name) {
