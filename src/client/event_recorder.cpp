@@ -14,7 +14,7 @@ namespace {
 using api::corev1::Event;
 using api::corev1::ObjectReference;
 
-constexpr std::size_t kMaxRecords = 4096;  // remembered for counting, least recently used go first
+constexpr std::size_t kMaxRecords = 4096;  // size of each LRU cache
 constexpr std::size_t kMaxPending = 1000;
 constexpr std::size_t kMaxBatch = 256;
 constexpr Duration kBatchDelay = 20ms;  // events come in bursts: wait for the rest of the burst
@@ -113,7 +113,7 @@ bool EventRecorder::State::is_rate_limited(const std::string& object_key) {
   return false;
 }
 
-// Whether events that differ in their message only have become too many to keep apart.
+// Records `message`. Returns true if there are so many similar events that it must be aggregated.
 bool EventRecorder::State::combine(const std::string& similar_key, const std::string& message) {
   const TimePoint now = env.clock->now();
   AggregateRecord& group = similar[similar_key];

@@ -112,7 +112,7 @@ class ServerSession {
   Signal ended_signal_;
 };
 
-// JSON objects, one a line, as they arrive.
+// Parses a watch response, which has one JSON event per line.
 class LineStream final : public WatchStream {
  public:
   LineStream(std::unique_ptr<http::ResponseStream> stream, std::shared_ptr<ServerSession> session)
@@ -175,8 +175,9 @@ class LineStream final : public WatchStream {
 
 Result<WatchEvent> event_from_line(std::string_view line) {
   SKIFF_TRY(Value doc, api::parse_json(line, {.max_bytes = kMaxEventBytes, .max_depth = 1000}));
-  const std::string& type = doc["type"].as_string();
-  if (type == "ERROR") return error_from_status(doc["object"]);
+  const api::metav1::WatchEvent received(doc);
+  const std::string& type = received.type();
+  if (type == "ERROR") return error_from_status(received.object());
   WatchEvent event;
   if (type == "ADDED") {
     event.type = WatchEvent::Type::added;
@@ -189,7 +190,7 @@ Result<WatchEvent> event_from_line(std::string_view line) {
   } else {
     return Error{Code::internal, "a watch sent an event of unknown type \"" + type + "\""};
   }
-  Value* object = doc.find("object");
+  Value* object = doc.find("object");  // mutable, so that it can be moved
   if (object == nullptr || !object->is_object()) {
     return Error{Code::internal, "a watch sent an event without an object"};
   }
@@ -269,7 +270,7 @@ struct HttpClient::State {
     co_return std::move(response.body);
   }
 
-  Task<Result<ObjectPtr>> call_object(http::Method method, std::string url, std::string body,
+  Task<Result<ObjectPtr>> call_for_object(http::Method method, std::string url, std::string body,
                                       std::string content_type) {
     SKIFF_CO_TRY(std::string response,
                  co_await call(method, std::move(url), std::move(body), std::move(content_type)));
@@ -293,7 +294,7 @@ Result<void> HttpClient::set_access(ClusterAccess access) {
 }
 
 Task<Result<ObjectPtr>> HttpClient::get(Ref ref) {
-  return state_->call_object(http::Method::get, path_of(ref), "", "");
+  return state_->call_for_object(http::Method::get, path_of(ref), "", "");
 }
 
 Task<Result<List>> HttpClient::list(Ref ref, ListOptions options) {
@@ -309,11 +310,10 @@ Task<Result<List>> HttpClient::list(Ref ref, ListOptions options) {
   out.remaining = list.metadata().remaining_item_count();
   std::string kind = list.kind();
   if (kind.ends_with("List")) kind.resize(kind.size() - 4);
-  Value* items = doc.find("items");
-  if (items == nullptr || !items->is_array()) co_return out;
-  for (Value& item : items->mutable_items()) {
-    if (item["apiVersion"].is_null()) item.set("apiVersion", doc["apiVersion"]);
-    if (item["kind"].is_null()) item.set("kind", kind);
+  for (const auto entry : api::edit<api::metav1::PartialObjectMetadataList>(doc).items().items()) {
+    if (entry.view().api_version().empty()) entry.set_api_version(list.api_version());
+    if (entry.view().kind().empty()) entry.set_kind(kind);
+    Value& item = entry.json();
     api::drop_null_fields(item);
     out.items.push_back(api::Object::make(std::move(item)));
   }
@@ -343,23 +343,23 @@ Task<Result<std::unique_ptr<WatchStream>>> HttpClient::watch(Ref ref, ListOption
 Task<Result<ObjectPtr>> HttpClient::create(Ref ref, Value object, WriteOptions options) {
   // A subresource (binding, eviction) is posted below its object, an object to its collection.
   if (ref.subresource.empty()) ref.name.clear();
-  return state_->call_object(http::Method::post, with_query(ref, query_of(options)),
+  return state_->call_for_object(http::Method::post, with_query(ref, query_of(options)),
                              api::to_json(object), "application/json");
 }
 
 Task<Result<ObjectPtr>> HttpClient::update(Ref ref, Value object, WriteOptions options) {
-  return state_->call_object(http::Method::put, with_query(ref.of(object), query_of(options)),
+  return state_->call_for_object(http::Method::put, with_query(ref.of(object), query_of(options)),
                              api::to_json(object), "application/json");
 }
 
 Task<Result<ObjectPtr>> HttpClient::patch(Ref ref, api::PatchType type, Value patch,
                                           WriteOptions options) {
-  return state_->call_object(http::Method::patch, with_query(ref, query_of(options)),
+  return state_->call_for_object(http::Method::patch, with_query(ref, query_of(options)),
                              api::to_json(patch), std::string(media_type(type)));
 }
 
 Task<Result<ObjectPtr>> HttpClient::remove(Ref ref, DeleteOptions options) {
-  return state_->call_object(http::Method::delete_, path_of(ref), body_of(options),
+  return state_->call_for_object(http::Method::delete_, path_of(ref), body_of(options),
                              "application/json");
 }
 

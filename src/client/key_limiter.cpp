@@ -12,9 +12,9 @@ constexpr Duration kRepeatBurst = 50 * kRepeatCost;
 constexpr Duration kWriteCost = 50ms;
 constexpr Duration kReadCost = 5ms;
 constexpr Duration kTotalBurst = 10'000 * kWriteCost;
-constexpr Duration kMaxImmediateRequeues = 1s;
+constexpr Duration kMaxImmediateRequeuePeriod = 1s;
 constexpr Duration kReportPeriod = 1min;
-constexpr std::size_t kMaxContents = 16;
+constexpr std::size_t kMaxFingerprints = 16;
 constexpr std::size_t kMaxLimiterEntries = 256;
 
 bool changes_on_rewrite(std::string_view field, bool in_metadata) {
@@ -51,15 +51,15 @@ KeyLimiter::Decision KeyLimiter::record(const api::NamespacedName& key, const Re
   if (entries_.size() >= kMaxLimiterEntries) evict(now);
   Entry& e = entries_[key];
   e.total_refilled = std::max(e.total_refilled, now) + (reconcile.wrote ? kWriteCost : kReadCost);
-  if (const std::optional<std::uint64_t> content = reconcile.content) {
-    const auto same_target = [&](std::uint64_t other) { return other >> 32U == *content >> 32U; };
-    const auto previous = std::find_if(e.contents.rbegin(), e.contents.rend(), same_target);
-    const bool repeated = previous != e.contents.rend() && *previous == *content;
-    const bool is_new = std::erase(e.contents, *content) == 0;
+  if (const std::optional<std::uint64_t> fingerprint = reconcile.fingerprint) {
+    const auto same_target = [&](std::uint64_t other) { return other >> 32U == *fingerprint >> 32U; };
+    const auto previous = std::find_if(e.fingerprints.rbegin(), e.fingerprints.rend(), same_target);
+    const bool repeated = previous != e.fingerprints.rend() && *previous == *fingerprint;
+    const bool is_new = std::erase(e.fingerprints, *fingerprint) == 0;
     if (repeated) e.repeats_refilled = std::max(e.repeats_refilled, now) + kRepeatCost;
     if (is_new) e.repeats_refilled = now;
-    if (e.contents.size() == kMaxContents) e.contents.erase(e.contents.begin());
-    e.contents.push_back(*content);
+    if (e.fingerprints.size() == kMaxFingerprints) e.fingerprints.erase(e.fingerprints.begin());
+    e.fingerprints.push_back(*fingerprint);
   }
   if (!reconcile.immediate_requeue) {
     e.immediate_since.reset();
@@ -68,7 +68,7 @@ KeyLimiter::Decision KeyLimiter::record(const api::NamespacedName& key, const Re
   }
 
   Decision decision;
-  decision.delay_requeue = e.immediate_since && now - *e.immediate_since >= kMaxImmediateRequeues;
+  decision.delay_requeue = e.immediate_since && now - *e.immediate_since >= kMaxImmediateRequeuePeriod;
   if (e.reported && now - *e.reported < kReportPeriod) return decision;
   if (e.repeats_refilled - now > kRepeatBurst) {
     decision.cause = "the same change is written repeatedly; another client may be reverting it";

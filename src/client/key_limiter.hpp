@@ -25,7 +25,7 @@ class KeyLimiter {
  public:
   struct Reconcile {
     bool wrote = false;                    // or failed, perhaps after a write
-    std::optional<std::uint64_t> content;  // write_fingerprint() of the writes
+    std::optional<std::uint64_t> fingerprint;  // write_fingerprint() of the writes
     bool immediate_requeue = false;        // without a write
   };
   struct Decision {
@@ -44,7 +44,7 @@ class KeyLimiter {
   struct Entry {
     // The times at which the buckets are full again.
     TimePoint total_refilled, repeats_refilled;
-    std::vector<std::uint64_t> contents;  // oldest first
+    std::vector<std::uint64_t> fingerprints;  // oldest first
     std::optional<TimePoint> immediate_since, reported;
   };
 

@@ -1,6 +1,7 @@
 // Loads kubeconfig files.
 #include <filesystem>
 
+#include "skiff/api/views/clientcmd.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/client/http_client.hpp"
@@ -8,41 +9,39 @@
 namespace skiff::client {
 namespace {
 
-// The entry called `name` of a list like clusters, users, contexts; null when absent.
-const Value& find_named(const Value& list, std::string_view name, const char* member) {
-  static const Value kNone;
-  for (const Value& item : list.items()) {
-    if (item["name"].as_string() == name) return item[member];
-  }
-  return kNone;
+// Returns the cluster, user or context entry called `name`, or an unset view.
+template <class Named>
+Named find_named(api::ListView<Named> list, std::string_view name) {
+  return list.find_if([&](Named entry) { return entry.name() == name; });
 }
 
-// `field-data` in base64, else the file named by `field`, else "".
-Result<std::string> data_or_file(const Value& from, const std::string& field,
-                                 const std::filesystem::path& dir) {
-  const std::string& inline_data = from[field + "-data"].as_string();
+// Returns the decoded `inline_data`, else the content of `file`, else "". `field` is for errors.
+Result<std::string> data_or_file(const std::string& field, const std::string& inline_data,
+                                 const std::string& file, const std::filesystem::path& dir) {
   if (!inline_data.empty()) {
     auto data = base64_decode(inline_data);
     if (!data) return Error{Code::bad_request, field + "-data: " + data.error().message};
     return data;
   }
-  const std::string& file = from[field].as_string();
   if (file.empty()) return std::string();
   return files::read(dir / file);
 }
 
-Result<void> read_user(const Value& user, const std::filesystem::path& dir, ClusterAccess& out) {
-  for (const char* plugin : {"exec", "auth-provider", "username"}) {
-    if (!user[plugin].is_null()) {
+Result<void> read_user(api::clientcmdv1::AuthInfo user, const std::filesystem::path& dir, ClusterAccess& out) {
+  const std::pair<const char*, bool> unsupported[] = {{"exec", user.has_exec()},
+                                                      {"auth-provider", user.has_auth_provider()},
+                                                      {"username", user.has_username()}};
+  for (const auto& [field, present] : unsupported) {
+    if (present) {
       return Error{Code::bad_request,
-                   "the kubeconfig's user relies on \"" + std::string(plugin) +
+                   "the kubeconfig's user relies on \"" + std::string(field) +
                        "\", which skiff does not support; use a client certificate or a token"};
     }
   }
-  SKIFF_TRY(out.tls.identity.certificate_pem, data_or_file(user, "client-certificate", dir));
-  SKIFF_TRY(out.tls.identity.key_pem, data_or_file(user, "client-key", dir));
-  out.token = user["token"].as_string();
-  const std::string& token_file = user["tokenFile"].as_string();
+  SKIFF_TRY(out.tls.identity.certificate_pem, data_or_file("client-certificate", user.client_certificate_data(), user.client_certificate(), dir));
+  SKIFF_TRY(out.tls.identity.key_pem, data_or_file("client-key", user.client_key_data(), user.client_key(), dir));
+  out.token = user.token();
+  const std::string& token_file = user.token_file();
   if (out.token.empty() && !token_file.empty()) {
     SKIFF_TRY(out.token, files::read(dir / token_file));
     while (!out.token.empty() && (out.token.back() == '\n' || out.token.back() == '\r')) {
@@ -56,30 +55,30 @@ Result<ClusterAccess> read_config(const std::string& path, const std::string& co
   SKIFF_TRY(const std::string text, files::read(path));
   auto parsed = api::parse_yaml(text);
   if (!parsed) return annotate(parsed.error(), path);
-  const Value& config = *parsed;
+  const api::clientcmdv1::Config config(*parsed);
   const std::filesystem::path dir = std::filesystem::path(path).parent_path();
   ClusterAccess out;
-  out.context = context_name.empty() ? config["current-context"].as_string() : context_name;
-  const Value& context = find_named(config["contexts"], out.context, "context");
-  if (context.is_null()) {
+  out.context = context_name.empty() ? config.current_context() : context_name;
+  const auto context = find_named(config.contexts(), out.context).context();
+  if (!context.is_set()) {
     return Error{Code::not_found, path + ": there is no context \"" + out.context + "\""};
   }
-  const std::string& cluster_name = context["cluster"].as_string();
-  const Value& cluster = find_named(config["clusters"], cluster_name, "cluster");
-  if (cluster.is_null()) {
+  const std::string& cluster_name = context.cluster();
+  const auto cluster = find_named(config.clusters(), cluster_name).cluster();
+  if (!cluster.is_set()) {
     return Error{Code::not_found, path + ": there is no cluster \"" + cluster_name + "\""};
   }
-  out.server = cluster["server"].as_string();
+  out.server = cluster.server();
   while (!out.server.empty() && out.server.back() == '/') out.server.pop_back();
   if (out.server.empty()) {
     return Error{Code::bad_request, path + ": cluster \"" + cluster_name + "\" names no server"};
   }
-  out.tls.insecure_skip_verify = cluster["insecure-skip-tls-verify"].as_bool();
-  out.tls.server_name = cluster["tls-server-name"].as_string();
-  SKIFF_TRY(out.tls.ca_pem, data_or_file(cluster, "certificate-authority", dir));
+  out.tls.insecure_skip_verify = cluster.insecure_skip_tls_verify();
+  out.tls.server_name = cluster.tls_server_name();
+  SKIFF_TRY(out.tls.ca_pem, data_or_file("certificate-authority", cluster.certificate_authority_data(), cluster.certificate_authority(), dir));
   SKIFF_CHECK(
-      read_user(find_named(config["users"], context["user"].as_string(), "user"), dir, out));
-  const std::string& ns = context["namespace"].as_string();
+      read_user(find_named(config.users(), context.user()).user(), dir, out));
+  const std::string& ns = context.namespace_();
   if (!ns.empty()) out.ns = ns;
   return out;
 }

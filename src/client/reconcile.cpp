@@ -13,7 +13,7 @@ namespace skiff::client {
 namespace {
 
 // A cache that cannot show a write (its watch is filtered) must not block its key for ever: the
-// next progress of that cache after this time lets the key go. Upstream's expectations time out
+// next progress of that cache after this time releases the key. Upstream's expectations time out
 // likewise, after five minutes.
 constexpr Duration kMaxWait = 30s;
 constexpr Duration kImmediateRequeue = 100ms;
@@ -105,7 +105,7 @@ struct Loop {
               const Activity& activity) {
     KeyLimiter::Reconcile done;
     done.wrote = !result || result->retry || !result->empty();
-    if (result && !result->empty()) done.content = result->content();
+    if (result && !result->empty()) done.fingerprint = result->fingerprint();
     done.immediate_requeue =
         !done.wrote && result->requeue_after && *result->requeue_after < kImmediateRequeue;
     if (limiter.empty()) recorded.notify_all();
@@ -199,12 +199,12 @@ std::int64_t revision_of(const api::Object& object) {
 
 void Outcome::wrote(const Informer& cache, const api::Object& written) {
   writes_.push_back({&cache, revision_of(written), {}, {}});
-  content_ ^= write_fingerprint(cache.ref().resource, written, written.root());
+  fingerprint_ ^= write_fingerprint(cache.ref().resource, written, written.root());
 }
 
 void Outcome::removed(const Informer& cache, const api::Object& removed) {
   writes_.push_back({&cache, 0, removed.key(), removed.uid()});
-  content_ ^= write_fingerprint(cache.ref().resource, removed);
+  fingerprint_ ^= write_fingerprint(cache.ref().resource, removed);
 }
 
 bool Outcome::observed() const {

@@ -11,7 +11,7 @@ constexpr std::int64_t kPageSize = 500;
 constexpr std::size_t kObjectsPerYield = 100, kBytesPerYield = 512 * 1024;
 constexpr Duration kInitialRetry = 100ms;
 constexpr Duration kMaxRetryDelay = 30s;
-constexpr Duration kHealthyWatch = 5s;  // a stream that lived this long was no failure
+constexpr Duration kHealthyWatch = 5s;  // a watch that lasts this long resets the backoff
 
 std::string describe(const Ref& ref) {
   return ref.group.empty() ? ref.resource : ref.resource + "." + ref.group;
@@ -120,7 +120,7 @@ Task<void> reflect(Env env, Client* client, Ref ref, ListOptions options, WatchS
     if (listed) {
       co_await watch_until_expired(&r);
       log::debug("client", "watch expired, listing again", {{"resource", describe(r.ref)}});
-      // A server that says `expired` at once, again and again, must not be hammered.
+      // Backs off in case every watch expires immediately.
       co_await env.clock->sleep_for(r.backoff.next(*env.random));
       continue;
     }

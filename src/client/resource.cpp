@@ -1,4 +1,5 @@
 // The part of Resource and CachedResource that does not depend on the kind.
+#include "skiff/api/editors/common.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/client/cached_resource.hpp"
 
@@ -7,7 +8,8 @@ namespace skiff::client::detail {
 Task<Result<ObjectPtr>> update_status(Client& client, Ref collection, const Value& object,
                                       Value status) {
   Value next = object;
-  next.set("status", std::move(status));
+  api::edit<api::commonv1::Object>(next).set_status(
+      api::Document<api::commonv1::Status>(std::move(status)));
   return client.update(collection.at(api::ObjectView(object).key()).sub("status"), std::move(next));
 }
 
@@ -35,7 +37,7 @@ Task<Result<ObjectPtr>> record_write(Task<Result<ObjectPtr>> request, const Info
 
 Task<Result<void>> store_status(Client& client, const Informer& cache, ObjectPtr object,
                                 Value status, Outcome* outcome) {
-  if (status == (*object)["status"]) co_return Result<void>();
+  if (status == api::commonv1::Object(object->root()).status().json()) co_return Result<void>();
   auto request = update_status(client, cache.ref(), object->root(), std::move(status));
   const Result<ObjectPtr> written = co_await std::move(request);
   if (written) outcome->wrote(cache, **written);

@@ -5,7 +5,7 @@
 
 namespace skiff::client {
 
-// A counter that can be waited for: no change between looking and waiting is lost.
+// A counter that can be waited for: a change between count() and wait() is not missed.
 class ChangeCounter {
  public:
   explicit ChangeCounter(Executor executor) : signal_(std::move(executor)) {}

@@ -10,6 +10,7 @@
 
 #include "skiff/api/object.hpp"
 #include "skiff/api/options.hpp"
+#include "skiff/api/view.hpp"
 #include "skiff/base/env.hpp"
 
 namespace skiff::client {
@@ -42,9 +43,9 @@ struct Ref {
   // Returns a copy with an empty name or namespace filled in from `object`.
   Ref of(const Value& object) const {
     Ref r = *this;
-    const Value& metadata = object["metadata"];
-    if (r.name.empty()) r.name = metadata["name"].as_string();
-    if (r.ns.empty()) r.ns = metadata["namespace"].as_string();
+    const api::ObjectView view(object);
+    if (r.name.empty()) r.name = view.name();
+    if (r.ns.empty()) r.ns = view.ns();
     return r;
   }
   Ref sub(std::string subresource_) const {
@@ -108,7 +109,7 @@ class Client {
                                          WriteOptions options = WriteOptions()) = 0;
   virtual Task<Result<ObjectPtr>> patch(Ref ref, api::PatchType type, Value patch,
                                         WriteOptions options = WriteOptions()) = 0;
-  // Returns the object if it still exists, or a Status if it is gone.
+  // Returns the object if it still exists. Otherwise returns its last state or a Status.
   virtual Task<Result<ObjectPtr>> remove(Ref ref, DeleteOptions options = DeleteOptions()) = 0;
 
   // Performs several writes, each with its own result. Writes to the same object keep their order.

@@ -38,7 +38,7 @@ class HttpClient final : public Client {
   ~HttpClient() override;
 
   Task<Result<ObjectPtr>> get(Ref ref) override;
-  // Fills in apiVersion and kind of the items, which the wire leaves out.
+  // Fills in apiVersion and kind of the items, which the server omits.
   Task<Result<List>> list(Ref ref, ListOptions options) override;
   Task<Result<std::unique_ptr<WatchStream>>> watch(Ref ref, ListOptions options) override;
   Task<Result<ObjectPtr>> create(Ref ref, Value object,

@@ -55,7 +55,7 @@ class Outcome {
   bool observed() const;
   bool empty() const noexcept { return writes_.empty(); }
   // Equal for two outcomes that wrote the same content, in any order.
-  std::uint64_t content() const noexcept { return content_; }
+  std::uint64_t fingerprint() const noexcept { return fingerprint_; }
   // Calls `visit` for every cache waited for (perhaps repeatedly).
   void for_each_cache(const std::function<void(const Informer&)>& visit) const;
 
@@ -67,7 +67,7 @@ class Outcome {
     std::string uid;
   };
   std::vector<Written> writes_;
-  std::uint64_t content_ = 0;
+  std::uint64_t fingerprint_ = 0;
 };
 
 class Reconciler {

@@ -105,8 +105,8 @@ class Resource {
                                                   std::string(finalizer), false));
   }
 
-  // Deletes `object`, but not another object that has taken its name. Returns the object if it
-  // still exists, or a Status.
+  // Deletes `object`, but not another object that has taken its name. The result is that of
+  // Client::remove().
   Task<Result<ObjectPtr>> remove(const Ptr<T>& object,
                                  const DeleteOptions& options = DeleteOptions()) const {
     DeleteOptions with_uid = options;

@@ -16,7 +16,7 @@ using client::WatchEvent;
 namespace {
 
 // Records requests and returns canned responses.
-class Canned final : public http::Handler {
+class CannedHandler final : public http::Handler {
  public:
   struct Response {
     int status = 200;
@@ -59,7 +59,7 @@ struct Fixture {
   metrics::Registry metrics;
   BlockingPool blocking{1};
   Env env{io.get_executor(), &clock, &random, &metrics, &blocking};
-  Canned canned;
+  CannedHandler canned;
   http::Server server{env, canned, options()};
   std::unique_ptr<HttpClient> client;
 
