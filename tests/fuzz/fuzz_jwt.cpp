@@ -18,7 +18,6 @@ struct Issuer {
 };
 
 void check_service_account(Issuer& issuer, std::string_view claims, const std::string& forged) {
-  (void)issuer.tokens.applies_to(forged);
   SKIFF_ASSERT(!issuer.tokens.verify(forged, {}), "a forged token is refused");
   const auto verified = issuer.tokens.verify(pki::sign_token(issuer.key, claims), {});
   if (!verified) return;

@@ -39,7 +39,6 @@ OTHERS = (
     "proxy/health",  # health check responses
     "scheduler/plugins/args.cpp",  # the pluginConfig of a KubeSchedulerConfiguration
     "network/cni",  # the Container Network Interface
-    "apiserver/admission/converter.cpp",  # ConversionReview, and objects of any kind
     "ingress/config/route_value.cpp",
     "ingress/node/config_tracker.cpp",
     "ingress/node/proxy_manager.cpp",  # frames for the proxy process
@@ -99,6 +98,8 @@ TYPED_ONLY = (
     "backup/fork_nodes.",
     "client/endpoints.",
     "client/event_recorder.",
+    "client/kubeconfig.",
+    "client/resource.",
     "client/status.",
     "ingress/config/",
     "ingress/feature.",
@@ -111,6 +112,8 @@ TYPED_ONLY = (
     "apiserver/authz/",
     "apiserver/admission/",
     "apiserver/aggregator/aggregator.",
+    "apiserver/audit/policy.",
+    "apiserver/handlers/discovery.",
     "apiserver/flowcontrol/",
     "apiserver/handlers/reviews.",
     "apiserver/printers/",

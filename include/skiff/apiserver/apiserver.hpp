@@ -68,8 +68,6 @@ class ServiceAccountTokens final : public registry::TokenIssuer {
   // Verifies signature, issuer, validity period and audience (empty: the server's own). The caller
   // must check that the ServiceAccount still exists. Fails with Code::unauthorized.
   Result<Verified> verify(std::string_view token, const std::vector<std::string>& audiences) const;
-  // True if the token claims to come from this issuer.
-  bool applies_to(std::string_view token) const;
 
   const std::string& issuer() const noexcept;
   // The JWS algorithms of all verification keys, each once.
@@ -120,8 +118,9 @@ struct Options {
   http::TlsIdentity front_proxy;
   std::string front_proxy_ca_pem;
   std::string client_ca_pem;
-  // Authentication, authorization and audit configuration. If null, only RBAC and the cluster's own
-  // tokens apply, and nothing is audited. Must outlive the server.
+  // Authentication, authorization and audit configuration. If null, only the Node and RBAC
+  // authorizers and the cluster's own tokens apply, and nothing is audited. Must outlive the
+  // server.
   Access* access = nullptr;
   // Additional plugins, in order. They run after the built-in ones, and before policies, webhooks
   // and ResourceQuota.
@@ -134,8 +133,9 @@ struct Options {
   // connects to no node, pod, webhook or aggregated API server. Admission webhooks are skipped with
   // a warning, and other requests that need a connection fail with isolation_error().
   bool isolated = false;
-  // Timeout for requests. Watches that specify none end after 30 to 60 minutes.
+  // A request waits for a flow control seat for at most a quarter of this.
   Duration request_timeout = std::chrono::seconds(60);
+  // A watch without timeoutSeconds ends after a random time between this and twice this.
   Duration watch_timeout = std::chrono::minutes(30);
   Duration bookmark_interval = std::chrono::minutes(1);
   // Maximum number of concurrent non-watch requests, divided among the priority levels.

@@ -1,4 +1,4 @@
-// The measurement on which a server's readiness rests.
+// The store check that determines whether a server is ready.
 #pragma once
 
 #include "skiff/base/clock.hpp"

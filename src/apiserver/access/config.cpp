@@ -110,9 +110,10 @@ Task<Result<void>> read_authentication(Access::State* state, AuthenticationSetti
     }
     SKIFF_CO_TRY(const Value document,
                  read_document(settings.config_file, "AuthenticationConfiguration"));
-    const Value& entries = document["jwt"];
+    const configv1::AuthenticationConfiguration config(document);
+    const Value& entries = config.jwt().json();
     if (entries.size() > kMaxIssuers) co_return bad_request("more than 64 issuers");
-    if (!document["anonymous"].is_null()) {
+    if (config.has_anonymous()) {
       co_return bad_request(
           settings.config_file +
           ": anonymous is not supported: only /healthz, /livez, /readyz and /version "

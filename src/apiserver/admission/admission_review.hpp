@@ -25,7 +25,7 @@ struct VersionedAttributes {
   Result<void> accept_mutation(api::Value next);
 };
 
-// `pods "web" is forbidden: WHY`, with `reason` as its cause.
+// `pods "web" is forbidden: REASON`, with `reason` as its cause.
 Error rejection(const registry::AdmissionRequest& request, Code code, const std::string& reason);
 
 // The AdmissionRequest without its objects. `requested` is the version that a rule matched.

@@ -4,6 +4,7 @@
 
 #include "skiff/api/codec.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/api/editors/conversion.hpp"
 #include "skiff/api/views/apiextensions.hpp"
 
 namespace skiff::apiserver {
@@ -22,25 +23,30 @@ std::string api_version_of(const api::Resource& r) {
   return api::GroupVersion{std::string(r.group), std::string(r.version)}.to_string();
 }
 
+Result<void> check_preserved(std::string_view field, const std::string& before,
+                             const std::string& after) {
+  if (before == after) return {};
+  return conversion_error(fmt::format("must have the same {}: {} != {}", field, before, after));
+}
+
 // `metadata` is what the document had when it was sent.
 Result<void> restore_and_validate(const api::Resource& to, Value metadata, Value& doc) {
   const std::string expected = api_version_of(to);
-  if (doc["apiVersion"].as_string() != expected) {
+  const api::metav1::PartialObjectMetadata converted(doc);
+  if (converted.api_version() != expected) {
     return conversion_error(fmt::format("invalid groupVersion (expected {}, received {})", expected,
-                                        doc["apiVersion"].as_string()));
+                                        converted.api_version()));
   }
-  if (doc["kind"].as_string() != to.kind) {
+  if (converted.kind() != to.kind) {
     return conversion_error(
-        fmt::format("invalid kind (expected {}, received {})", to.kind, doc["kind"].as_string()));
+        fmt::format("invalid kind (expected {}, received {})", to.kind, converted.kind()));
   }
-  for (const char* field : {"name", "namespace", "uid"}) {
-    const std::string &before = metadata[field].as_string(),
-                      &after = doc["metadata"][field].as_string();
-    if (before != after)
-      return conversion_error(fmt::format("must have the same {}: {} != {}", field, before, after));
-  }
-  for (const char* field : {"labels", "annotations"}) metadata.set(field, doc["metadata"][field]);
-  doc.set("metadata", std::move(metadata));
+  const auto sent = api::edit<api::metav1::ObjectMeta>(metadata);
+  SKIFF_CHECK(check_preserved("name", sent.view().name(), converted.name()));
+  SKIFF_CHECK(check_preserved("namespace", sent.view().namespace_(), converted.ns()));
+  SKIFF_CHECK(check_preserved("uid", sent.view().uid(), converted.uid()));
+  sent.set_labels(converted.labels()).set_annotations(converted.annotations());
+  api::edit<api::metav1::PartialObjectMetadata>(doc).set_metadata(sent.view());
   SKIFF_CHECK(api::decode(*to.type, doc, nullptr));
   api::FieldErrors problems;
   api::validate_metadata(to, doc, nullptr, problems);
@@ -54,25 +60,28 @@ Result<void> restore_and_validate(const api::Resource& to, Value metadata, Value
 
 Result<std::vector<Value>> converted_objects(Value reply, const std::string& uid,
                                              const api::Resource& to, std::vector<Value> metadata) {
-  if (!reply["response"].is_object()) return conversion_error("no response provided");
-  Value& response = reply.member("response");
-  const bool names_request =
+  using api::conversionv1::ConversionReview;
+  const auto response = ConversionReview(reply).response();
+  if (!response.json().is_object()) return conversion_error("no response provided");
+  const bool requires_uid =
       review_version(webhook_of(to).conversion_review_versions().json()) == "v1";
-  if (names_request && response["uid"].as_string() != uid) {
+  if (requires_uid && response.uid() != uid) {
     return conversion_error(
-        fmt::format(R"(expected response.uid="{}", got "{}")", uid, response["uid"].as_string()));
+        fmt::format(R"(expected response.uid="{}", got "{}")", uid, response.uid()));
   }
-  if (const Value& result = response["result"]; result["status"].as_string() != "Success") {
-    if (!result["message"].as_string().empty())
-      return conversion_error(result["message"].as_string());
+  if (const auto result = response.result(); result.status() != "Success") {
+    if (!result.message().empty())
+      return conversion_error(result.message());
     return conversion_error(fmt::format("response.result.status was '{}', not 'Success'",
-                                        result["status"].as_string()));
+                                        result.status()));
   }
-  const std::size_t count = response["convertedObjects"].items().size();
+  const std::size_t count = response.converted_objects().size();
   if (count != metadata.size())
     return conversion_error(
         fmt::format("returned {} objects, expected {}", count, metadata.size()));
-  std::vector<Value> out = std::move(response.member("convertedObjects").mutable_items());
+  std::vector<Value> out;
+  for (const auto object : api::edit<ConversionReview>(reply).response().converted_objects().items())
+    out.push_back(std::move(object.json()));
   for (std::size_t i = 0; i < count; ++i)
     SKIFF_CHECK(restore_and_validate(to, std::move(metadata[i]), out[i]));
   return out;
@@ -85,20 +94,21 @@ Task<Result<std::vector<Value>>> Converter::convert_with_webhook(api::ResourcePt
   constexpr Duration kTimeout = 30s;
   const auto webhook = webhook_of(*to);
   const std::string error_prefix = fmt::format(
-      "conversion webhook for {}, Kind={} failed: ", documents.front()["apiVersion"].as_string(),
+      "conversion webhook for {}, Kind={} failed: ", api::metav1::TypeMeta(documents.front()).api_version(),
       to->kind);
   const std::string uid = env_.random->uuid();
   std::vector<Value> metadata;
   metadata.reserve(documents.size());
-  for (const Value& doc : documents) metadata.push_back(doc["metadata"]);
+  for (const Value& doc : documents) metadata.push_back(api::object_meta(doc).json());
   Value review;
-  review.set("kind", "ConversionReview");
-  review.set("apiVersion",
-             "apiextensions.k8s.io/" + review_version(webhook.conversion_review_versions().json()));
-  Value& request = review.member("request");
-  request.set("uid", uid);
-  request.set("desiredAPIVersion", api_version_of(*to));
-  request.set("objects", Value::array(std::move(documents)));
+  const std::string version = review_version(webhook.conversion_review_versions().json());
+  api::edit<api::conversionv1::ConversionReview>(review)
+      .set_kind("ConversionReview")
+      .set_api_version("apiextensions.k8s.io/" + version)
+      .request()
+      .set_uid(uid)
+      .set_desired_api_version(api_version_of(*to))
+      .set_objects(Value::array(std::move(documents)));
   auto response =
       co_await client_.call(webhook.client_config().json(), std::move(review), kTimeout);
   if (!response) co_return conversion_error(error_prefix + response.error().message);
@@ -110,7 +120,7 @@ Task<Result<std::vector<Value>>> Converter::convert_with_webhook(api::ResourcePt
 Task<Result<void>> Converter::convert(const api::Resource* from, api::ResourcePtr to,
                                       Value* document) {
   // Subresource types (Scale, Eviction) have only one version.
-  if (from == to.get() || (*document)["kind"].as_string() != from->kind) co_return Result<void>();
+  if (from == to.get() || api::metav1::TypeMeta(*document).kind() != from->kind) co_return Result<void>();
   if (!to->custom || !to->custom->conversion) {
     registry::convert(*from, *to, *document);
     co_return Result<void>();

@@ -21,10 +21,10 @@ using api::Value;
 using api::cel::Program;
 using registry::AdmissionRequest;
 
-constexpr std::string_view kGroup = kAdmissionRules;
+constexpr std::string_view kPolicyKeyPrefix = kAdmissionKeyPrefix;
 
 std::string_view resource_in(std::string_view key) {
-  key.remove_prefix(kGroup.size());
+  key.remove_prefix(kPolicyKeyPrefix.size());
   return key.substr(0, key.find('/'));
 }
 
@@ -103,7 +103,7 @@ Result<void> apply_mutation(VersionedAttributes& versioned, const Value& change,
 
 }  // namespace
 
-// Expressions were checked when the policy was written: what does not compile was never stored.
+// Validation rejects a policy whose expressions do not compile, so none is skipped here.
 Policies::Policy Policies::compile(const Value& doc, bool mutating) {
   // The fields that both kinds share are read through the first view.
   const auto spec = admissionregistrationv1::ValidatingAdmissionPolicy(doc).spec();
@@ -124,7 +124,7 @@ Policies::Policy Policies::compile(const Value& doc, bool mutating) {
   const auto match = spec.match_constraints();
   p.rules = WriteRule::parse(match.resource_rules());
   p.excluded = WriteRule::parse(match.exclude_resource_rules());
-  p.select_by(match.match_policy(), match.namespace_selector(), match.object_selector());
+  p.set_match_criteria(match.match_policy(), match.namespace_selector(), match.object_selector());
   for (const auto c : spec.match_conditions()) {
     if (auto created = program(c.expression())) p.conditions.push_back(std::move(*created));
   }
@@ -180,7 +180,7 @@ void Policies::apply(const store::Item& item, bool erased) {
   if (b.rules.empty())
     b.rules.push_back({{"*"}, {"*"}, {"*"}, {"*/*"}});  // all that the policy names
   b.excluded = WriteRule::parse(match.exclude_resource_rules());
-  b.select_by(match.match_policy(), match.namespace_selector(), match.object_selector());
+  b.set_match_criteria(match.match_policy(), match.namespace_selector(), match.object_selector());
   b.params = spec.param_ref().json();
   b.actions = spec.validation_actions().json();
   bindings_.emplace(item.key, std::make_shared<const Binding>(std::move(b)));
@@ -191,7 +191,7 @@ void Policies::refresh() {
     policies_.clear();
     bindings_.clear();
   };
-  rules_.catch_up(clear, [&](const store::Item& item, bool erased) { apply(item, erased); });
+  mirror_.catch_up(clear, [&](const store::Item& item, bool erased) { apply(item, erased); });
 }
 
 bool Policies::may_match(registry::Operation operation, const registry::Target& target) {
@@ -199,11 +199,11 @@ bool Policies::may_match(registry::Operation operation, const registry::Target& 
   if (bindings_.empty() || !target.resource || is_exempt_from_admission(*target.resource))
     return false;
   return std::any_of(policies_.begin(), policies_.end(), [&](const auto& p) {
-    return p.second->applies_to(operation, target, registry_.catalog());
+    return p.second->may_match(operation, target, registry_.catalog());
   });
 }
 
-// The objects that a binding hands to its policy; one null where it needs none.
+// Returns the binding's parameter objects, or a single null if there is no paramKind or paramRef.
 Result<std::vector<api::ObjectPtr>> Policies::parameters(const Policy& policy,
                                                          const Binding& binding,
                                                          const AdmissionRequest& request) const {

@@ -20,7 +20,7 @@ class Policies {
       : registry_(registry),
         authorizer_(authorizer),
         converter_(converter),
-        rules_(registry.store(), kAdmissionRules) {}
+        mirror_(registry.store(), kAdmissionKeyPrefix) {}
 
   bool may_match(registry::Operation operation, const registry::Target& target);
   // One round. Both suspend only for a conversion or authorization webhook, or after much work.
@@ -65,7 +65,7 @@ class Policies {
     api::ResourcePtr requested_resource;
     api::ObjectPtr params;
 
-    std::string description() const;  // as messages name it
+    std::string description() const;  // for error messages
     Error denial(const registry::AdmissionRequest& request, Code code,
                  const std::string& reason) const;
   };
@@ -78,7 +78,7 @@ class Policies {
                                                      bool mutating);
   Result<std::vector<api::ObjectPtr>> parameters(const Policy& policy, const Binding& binding,
                                                  const registry::AdmissionRequest& request) const;
-  // False: its conditions do not hold.
+  // Returns false if the policy's match conditions are not met.
   static Task<Result<bool>> apply_mutations(const BoundPolicy* bound,
                                             VersionedAttributes* versioned,
                                             RequestExpressions* expressions);
@@ -88,7 +88,7 @@ class Policies {
   registry::Registry& registry_;
   Authorizer& authorizer_;
   Converter& converter_;
-  StoreMirror rules_;
+  StoreMirror mirror_;
   std::map<std::string, std::shared_ptr<const Policy>> policies_;  // by store key
   std::map<std::string, std::shared_ptr<const Binding>> bindings_;
 };

@@ -19,9 +19,9 @@ class WebhookClient {
 
   bool isolated() const noexcept { return isolated_; }  // see Options::isolated
 
-  // Sends `review` and returns the document that comes back (status 200). `config` is a
-  // clientConfig (url or service, caBundle). Errors read as upstream's: `failed to call webhook:
-  // Post "URL": why`.
+  // Sends `review` and returns the parsed response. `config` is a
+  // clientConfig (url or service, caBundle). Errors have upstream's form: `failed to call webhook:
+  // Post "URL": CAUSE`.
   Task<Result<api::Value>> call(api::Value config, api::Value review, Duration timeout);
 
  private:

@@ -23,7 +23,7 @@ WebhookPtr compile(admissionregistrationv1::MutatingWebhook hook,
   out->name = hook.name();
   out->configuration = configuration;
   out->rules = WriteRule::parse(hook.rules());
-  out->select_by(hook.match_policy(), hook.namespace_selector(), hook.object_selector());
+  out->set_match_criteria(hook.match_policy(), hook.namespace_selector(), hook.object_selector());
   out->fails_closed = hook.failure_policy() != admissionregistrationv1::FailurePolicyType::kIgnore;
   out->reinvoke_if_needed =
       hook.reinvocation_policy() == admissionregistrationv1::ReinvocationPolicyType::kIfNeeded;
@@ -58,7 +58,7 @@ void WebhookRules::apply(const store::Item& item, bool erased) {
 
 void WebhookRules::refresh() {
   const auto clear = [&] { by_key_.clear(); };
-  rules_.catch_up(clear, [&](const store::Item& item, bool erased) { apply(item, erased); });
+  mirror_.catch_up(clear, [&](const store::Item& item, bool erased) { apply(item, erased); });
 }
 
 bool WebhookRules::may_match(Operation operation, const registry::Target& target) {
@@ -67,7 +67,7 @@ bool WebhookRules::may_match(Operation operation, const registry::Target& target
     return false;
   for (const auto& [key, hooks] : by_key_) {
     for (const WebhookPtr& hook : hooks) {
-      if (hook->applies_to(operation, target, registry_.catalog())) return true;
+      if (hook->may_match(operation, target, registry_.catalog())) return true;
     }
   }
   return false;

@@ -30,7 +30,7 @@ using WebhookPtr = std::shared_ptr<const Webhook>;
 class WebhookRules {
  public:
   explicit WebhookRules(registry::Registry& registry)
-      : registry_(registry), rules_(registry.store(), kAdmissionRules) {}
+      : registry_(registry), mirror_(registry.store(), kAdmissionKeyPrefix) {}
 
   // Whether any webhook's rules match; selectors are looked at when the object is known.
   bool may_match(registry::Operation operation, const registry::Target& target);
@@ -43,7 +43,7 @@ class WebhookRules {
   void apply(const store::Item& item, bool erased);
 
   registry::Registry& registry_;
-  StoreMirror rules_;
+  StoreMirror mirror_;
   std::map<std::string, std::vector<WebhookPtr>> by_key_;  // store key: mutating ones come first
 };
 

@@ -45,7 +45,7 @@ std::shared_ptr<const ErrorDetails> details_of(metav1::StatusDetails reported) {
   return out;
 }
 
-Error denied(const Webhook& hook, metav1::Status status) {
+Error webhook_denial(const Webhook& hook, metav1::Status status) {
   const std::string& message = status.message();
   const std::string& reason = status.reason();
   std::string text = "admission webhook \"" + hook.name + "\" denied the request";
@@ -59,7 +59,7 @@ Error denied(const Webhook& hook, metav1::Status status) {
   return {code_of(status), std::move(text), details_of(status.details())};
 }
 
-Error failed(const Webhook& hook, const std::string& reason) {
+Error webhook_failure(const Webhook& hook, const std::string& reason) {
   return {Code::internal,
           "Internal error occurred: failed calling webhook \"" + hook.name + "\": " + reason};
 }
@@ -170,7 +170,7 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
   Result<Value> response = co_await client_.call(hook.client, std::move(review), hook.timeout);
   if (response) response = response_in(AdmissionReview(*response), hook, uid, call->mutating);
   if (!response) {
-    if (hook.fails_closed) co_return failed(hook, response.error().message);
+    if (hook.fails_closed) co_return webhook_failure(hook, response.error().message);
     log::warn("apiserver", "admission webhook failed; continuing because failurePolicy is Ignore",
               {{"webhook", hook.name}, {"error", response.error()}});
     call->annotate(call->mutating ? "failed-open.mutation" : "failed-open.validating", hook.name);
@@ -182,7 +182,7 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
   for (const api::Member& m : reply.audit_annotations().members()) {
     request.context->annotate(hook.name + "/" + std::string(m.name), m.value.as_string());
   }
-  if (!reply.allowed()) co_return denied(hook, reply.status());
+  if (!reply.allowed()) co_return webhook_denial(hook, reply.status());
   co_return Result<void>();
 }
 
@@ -216,7 +216,7 @@ Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, Reinvocatio
     Result<void> result = co_await call_webhook(&call);
     if (result) {
       const Result<void> patched = co_await apply_response_patch(&call);
-      if (!patched && call.hook->fails_closed) result = failed(*call.hook, patched.error().message);
+      if (!patched && call.hook->fails_closed) result = webhook_failure(*call.hook, patched.error().message);
     }
     if (call.changed) rounds->record_change();
     if (call.called) {

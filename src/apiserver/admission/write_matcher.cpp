@@ -32,7 +32,7 @@ std::string_view name_of(Operation operation) {
   return "";
 }
 
-// "pods" is the resource alone, "pods/*" every subresource, "*/*" everything, "*" all but
+// "pods" is the resource alone, "pods/*" also its subresources, "*/*" everything, "*" all but
 // subresources.
 bool resource_matches(std::string_view rule, std::string_view plural, std::string_view sub) {
   const auto slash = rule.find('/');
@@ -85,7 +85,7 @@ bool WriteRule::matches(Operation operation, const api::Resource& resource,
   });
 }
 
-void WriteMatcher::select_by(admissionregistrationv1::MatchPolicyType match_policy,
+void WriteMatcher::set_match_criteria(admissionregistrationv1::MatchPolicyType match_policy,
                              metav1::LabelSelector namespace_selector,
                              metav1::LabelSelector object_selector) {
   equivalent = match_policy != admissionregistrationv1::MatchPolicyType::kExact;
@@ -113,7 +113,7 @@ api::ResourcePtr WriteMatcher::first_match(const std::vector<WriteRule>& list, O
   return {};
 }
 
-bool WriteMatcher::applies_to(Operation operation, const registry::Target& target,
+bool WriteMatcher::may_match(Operation operation, const registry::Target& target,
                               registry::Catalog& catalog) const {
   return bool(first_match(rules, operation, target, nullptr, catalog));
 }

@@ -13,7 +13,7 @@
 namespace skiff::apiserver {
 
 // Keys of webhooks, policies and their bindings in the store.
-constexpr std::string_view kAdmissionRules = "/admissionregistration.k8s.io/";
+constexpr std::string_view kAdmissionKeyPrefix = "/admissionregistration.k8s.io/";
 
 struct WriteRule {
   std::vector<std::string> operations;
@@ -38,13 +38,13 @@ struct WriteMatcher {
   api::LabelSelector namespaces;
   api::LabelSelector objects;
 
-  // An absent selector matches everything.
-  void select_by(api::admissionregistrationv1::MatchPolicyType match_policy,
+  // Sets the match policy and both selectors. An absent selector matches everything.
+  void set_match_criteria(api::admissionregistrationv1::MatchPolicyType match_policy,
                  api::metav1::LabelSelector namespace_selector,
                  api::metav1::LabelSelector object_selector);
 
   // Returns true if the write may match, judging without the object.
-  bool applies_to(registry::Operation operation, const registry::Target& target,
+  bool may_match(registry::Operation operation, const registry::Target& target,
                   registry::Catalog& catalog) const;
   // Returns the resource version in which the write matches, or null if it does not.
   api::ResourcePtr matched_resource(registry::Registry& registry,

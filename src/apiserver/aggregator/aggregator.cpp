@@ -48,7 +48,7 @@ void Aggregator::apply(const store::Item& item, bool erased) {
   const bool same_spec = old && old->spec == next->spec;
   if (same_spec && old->available == next->available) return;
   ++generation_;
-  if (old && old->client) --remotes_;
+  if (old && old->client) --remote_count_;
   if (erased) {
     by_name_.erase(name);
     return;
@@ -60,7 +60,7 @@ void Aggregator::apply(const store::Item& item, bool erased) {
   const bool is_local = next->group.empty() || next->group == kOwnGroup;
   if (spec.has_service() && !is_local) {
     next->client = same_spec ? old->client : make_client(next->spec);
-    ++remotes_;
+    ++remote_count_;
   }
   by_name_.insert_or_assign(name, std::move(next));
 }
@@ -68,10 +68,10 @@ void Aggregator::apply(const store::Item& item, bool erased) {
 void Aggregator::refresh() {
   const auto clear = [&] {
     by_name_.clear();
-    remotes_ = 0;
+    remote_count_ = 0;
     ++generation_;
   };
-  changes_.catch_up(clear, [&](const store::Item& item, bool erased) { apply(item, erased); });
+  mirror_.catch_up(clear, [&](const store::Item& item, bool erased) { apply(item, erased); });
 }
 
 ApiServicePtr Aggregator::find(std::string_view group, std::string_view version) {
@@ -82,7 +82,7 @@ ApiServicePtr Aggregator::find(std::string_view group, std::string_view version)
 
 ApiServicePtr Aggregator::remote(std::string_view group, std::string_view version) {
   refresh();
-  if (remotes_ == 0) return nullptr;
+  if (remote_count_ == 0) return nullptr;
   ApiServicePtr found = find(group, version);
   return found && found->client ? found : nullptr;
 }
@@ -90,7 +90,7 @@ ApiServicePtr Aggregator::remote(std::string_view group, std::string_view versio
 std::vector<ApiServicePtr> Aggregator::remotes() {
   refresh();
   std::vector<ApiServicePtr> out;
-  if (remotes_ == 0) return out;
+  if (remote_count_ == 0) return out;
   for (const auto& [name, service] : by_name_) {
     if (service->client) out.push_back(service);
   }

@@ -34,7 +34,7 @@ class Aggregator {
         registry_(registry),
         front_proxy_(std::move(front_proxy)),
         isolated_(isolated),
-        changes_(registry.store(), "/apiregistration.k8s.io/apiservices/") {}
+        mirror_(registry.store(), "/apiregistration.k8s.io/apiservices/") {}
 
   // Returns null if there is no such APIService or it is local. The core group and the APIService
   // group are always local.
@@ -42,7 +42,7 @@ class Aggregator {
   ApiServicePtr find(std::string_view group, std::string_view version);
   // Returns the APIServices of aggregated servers.
   std::vector<ApiServicePtr> remotes();
-  // Counts changes of everything above.
+  // Increases when an APIService is added or removed, or its spec or availability changes.
   std::uint64_t generation();
 
   // Returns an endpoint URL for `service`, such as "https://10.42.0.7:443", varying the pod between
@@ -64,9 +64,9 @@ class Aggregator {
   registry::Registry& registry_;
   http::TlsIdentity front_proxy_;
   bool isolated_;  // see Options::isolated
-  StoreMirror changes_;
+  StoreMirror mirror_;
   std::map<std::string, ApiServicePtr, std::less<>> by_name_;
-  std::size_t remotes_ = 0;
+  std::size_t remote_count_ = 0;
   std::uint64_t generation_ = 1;
 };
 

@@ -26,7 +26,7 @@ void set_identity_headers(const User& user, http::Headers& headers) {
   }
 }
 
-// "apis/GROUP/VERSION", the last two.
+// Returns the group and version of "[/openapi/v3]/apis/GROUP/VERSION".
 std::pair<std::string_view, std::string_view> group_version(std::string_view path) {
   constexpr std::string_view kApis = "/apis/";
   constexpr std::string_view kOpenApi = "/openapi/v3";
@@ -91,7 +91,7 @@ Task<Result<void>> AggregatorProxy::delegate(std::unique_ptr<Context>* context,
                     "error trying to reach service: " + response.error().message};
   }
   if ((*response)->status() == 101) {
-    co_return co_await join_upgrade(env_.clock, context, std::move(*response), exchange);
+    co_return co_await relay_upgrade(env_.clock, context, std::move(*response), exchange);
   }
   http::Response head = forwarded_response_headers(**response);
   finish_response(c, head);

@@ -2,6 +2,8 @@
 
 #include <set>
 
+#include "skiff/api/editors/apidiscovery.hpp"
+#include "skiff/api/views/apiregistration.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/fan_out.hpp"
 #include "skiff/pki/keys.hpp"
@@ -9,6 +11,7 @@
 namespace skiff::apiserver {
 namespace {
 
+namespace apidiscoveryv2 = api::apidiscoveryv2;
 using api::Value;
 
 constexpr std::size_t kMaxDocument = 32U << 20U;
@@ -21,57 +24,62 @@ constexpr const char* kAccept =
 // The group-version's own part of an APIGroupDiscoveryList; null when it has none.
 const Value& version_in(const Value& document, const ApiService& service) {
   static const Value none;
-  for (const Value& group : document["items"].items()) {
-    if (group["metadata"]["name"].as_string() != service.group) continue;
-    for (const Value& v : group["versions"].items()) {
-      if (v["version"].as_string() == service.version) return v;
+  for (const auto group : apidiscoveryv2::APIGroupDiscoveryList(document).items()) {
+    if (group.name() != service.group) continue;
+    for (const auto v : group.versions()) {
+      if (v.version() == service.version) return v.json();
     }
   }
   return none;
 }
 
-Value response_kind(const Value& resource, std::string_view group, std::string_view version) {
-  return Value::object({{"group", resource["group"].as_string_or(group)},
-                        {"version", resource["version"].as_string_or(version)},
-                        {"kind", resource["kind"].as_string()}});
+// `group` and `version` apply unless `resource` has its own.
+void set_response_kind(api::Editor<apidiscoveryv2::GroupVersionKind> out,
+                       api::metav1::APIResource resource, std::string_view group,
+                       std::string_view version) {
+  if (!resource.group().empty()) group = resource.group();
+  if (!resource.version().empty()) version = resource.version();
+  out.set_group(group).set_version(version).set_kind(resource.kind());
 }
 
 }  // namespace
 
 Value to_aggregated(const Value& list, std::string_view group, std::string_view version) {
   Value out = Value::array();
-  for (const Value& r : list.items()) {
-    const std::string& name = r["name"].as_string();
+  for (const auto r : api::ListView<api::metav1::APIResource>(list)) {
+    const std::string& name = r.name();
     const std::size_t slash = name.find('/');
     if (slash != std::string::npos) {
-      Value sub = Value::object({{"subresource", name.substr(slash + 1)}});
-      sub.set("responseKind", response_kind(r, group, version));
-      sub.set("verbs", r["verbs"]);
-      for (Value& parent : out.mutable_items()) {
-        if (parent["resource"].as_string() != name.substr(0, slash)) continue;
-        parent.member("subresources").push_back(std::move(sub));
+      for (Value& item : out.mutable_items()) {
+        const auto parent = api::edit<apidiscoveryv2::APIResourceDiscovery>(item);
+        if (parent.view().resource() != name.substr(0, slash)) continue;
+        const auto sub = parent.subresources().add().set_subresource(name.substr(slash + 1));
+        set_response_kind(sub.response_kind(), r, group, version);
+        sub.set_verbs(r.verbs());
         break;
       }
       continue;
     }
-    Value resource = Value::object({{"resource", name}});
-    resource.set("responseKind", response_kind(r, group, version));
-    resource.set("scope", r["namespaced"].as_bool() ? "Namespaced" : "Cluster");
-    resource.set("singularResource", r["singularName"].as_string());
-    resource.set("verbs", r["verbs"]);
-    for (const char* names : {"shortNames", "categories"}) {
-      if (!r[names].empty()) resource.set(names, r[names]);
-    }
-    out.push_back(std::move(resource));
+    using Scope = apidiscoveryv2::ResourceScope;
+    const auto resource = api::edit<apidiscoveryv2::APIResourceDiscovery>(out.push_back(Value()));
+    resource.set_resource(name);
+    set_response_kind(resource.response_kind(), r, group, version);
+    resource.set_scope(r.namespaced() ? Scope::kNamespaced : Scope::kCluster);
+    resource.set_singular_resource(r.singular_name()).set_verbs(r.verbs());
+    if (!r.short_names().empty()) resource.set_short_names(r.short_names());
+    if (!r.categories().empty()) resource.set_categories(r.categories());
   }
   return out;
 }
 
 Value RemoteDiscovery::version(const ApiService& service) const {
   const auto at = by_name_.find(service.name);
-  Value out = Value::object({{"version", service.version}});
-  if (at != by_name_.end() && !at->second.version.is_null()) out = at->second.version;
-  out.set("freshness", at != by_name_.end() && at->second.current ? "Current" : "Stale");
+  const bool known = at != by_name_.end();
+  Value out = known ? at->second.version : Value();
+  using Freshness = apidiscoveryv2::DiscoveryFreshness;
+  api::edit<apidiscoveryv2::APIVersionDiscovery>(out)
+      .set_version(service.version)
+      .set_freshness(known && at->second.current ? Freshness::kCurrent : Freshness::kStale);
   return out;
 }
 
@@ -86,7 +94,7 @@ Task<Result<Value>> RemoteDiscovery::fetch(ApiServicePtr service) {
     const Value& found = version_in(document, *service);
     if (!found.is_null()) co_return Value(found);
   }
-  // An older server.
+  // Fall back to legacy discovery.
   const std::string path = "/apis/" + service->group + "/" + service->version;
   auto response = co_await aggregator_.send_request(service, path, "application/json");
   if (!response) co_return response.error();
@@ -94,12 +102,16 @@ Task<Result<Value>> RemoteDiscovery::fetch(ApiServicePtr service) {
     co_return Error{Code::unavailable, "status " + std::to_string(response->status)};
   }
   SKIFF_CO_TRY(const Value list, api::parse_json(response->body));
-  Value out = Value::object({{"version", service->version}});
-  out.set("resources", to_aggregated(list["resources"], service->group, service->version));
+  const Value resources = to_aggregated(api::metav1::APIResourceList(list).resources().json(),
+                                        service->group, service->version);
+  Value out;
+  api::edit<apidiscoveryv2::APIVersionDiscovery>(out)
+      .set_version(service->version)
+      .set_resources(api::ListView<apidiscoveryv2::APIResourceDiscovery>(resources));
   co_return out;
 }
 
-// Its index of documents names ours with a hash ("/openapi/v3/apis/example.com/v1?hash=ABC").
+// The server's index lists each document with a hash ("/openapi/v3/apis/example.com/v1?hash=ABC").
 Task<std::string> RemoteDiscovery::fetch_openapi_hash(ApiServicePtr service) {
   constexpr std::string_view kHash = "hash=";
   auto response = co_await aggregator_.send_request(service, "/openapi/v3", "application/json");
@@ -126,7 +138,8 @@ Task<std::vector<Value>> RemoteDiscovery::openapi_v2() {
   std::set<std::string> requested;  // one server may answer for several group-versions
   TaskGroup group(env_.executor);
   for (const ApiServicePtr& service : aggregator_.remotes()) {
-    const bool first = requested.insert(api::to_json(service->spec["service"])).second;
+    const auto reference = api::apiregistrationv1::APIServiceSpec(service->spec).service();
+    const bool first = requested.insert(api::to_json(reference.json())).second;
     if (service->available && first) {
       group.spawn("OpenAPI of " + service->name,
                   contain(env_, "apiserver", service->name, fetch_openapi_v2(service, &out)));

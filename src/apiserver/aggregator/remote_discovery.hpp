@@ -11,11 +11,10 @@ class RemoteDiscovery {
   RemoteDiscovery(Env env, Aggregator& aggregator)
       : env_(env), aggregator_(aggregator), fetching_(env.executor) {}
 
-  // Concurrently refetches missing and stale documents. Returns without suspending if there are
-  // none.
+  // Concurrently refetches missing and stale documents. Waits for a refresh in progress.
   Task<void> refresh();
-  // Returns the APIVersionDiscovery (apidiscovery.k8s.io/v2). It is "Stale" and has no resources
-  // while the server has not responded.
+  // Returns the APIVersionDiscovery (apidiscovery.k8s.io/v2). It is "Stale" if the last fetch
+  // failed, and has no resources until one has succeeded.
   api::Value version(const ApiService& service) const;
   // Returns the hash of the current OpenAPI v3 document, or "" if there is none.
   std::string openapi_hash(const ApiService& service) const;
@@ -30,8 +29,8 @@ class RemoteDiscovery {
     std::string openapi_hash;
     bool current = false;
     std::string logged_error;                 // last logged error, to avoid repeats
-    std::uint64_t aggregator_generation = 0;  // generation of the aggregator
-    TimePoint expires{};                      // expiry time
+    std::uint64_t aggregator_generation = 0;  // when it was fetched
+    TimePoint expires{};
   };
   Task<void> refresh_one(ApiServicePtr service);
   Task<Result<api::Value>> fetch(ApiServicePtr service);

@@ -79,6 +79,7 @@ void append_object_reference(std::string& out, const RequestInfo& info) {
   out += '}';
 }
 
+// `document` is a request or response body that has not been validated, and may have any shape.
 void strip_managed_fields(Value& document) {
   if (Value* metadata = document.find("metadata")) metadata->erase("managedFields");
   if (Value* items = document.find("items"); items && items->is_array()) {

@@ -54,7 +54,7 @@ class AuditEntry {
 
 class Audit {
  public:
-  // Either may be null.
+  // `log` and `webhook` may be null.
   Audit(Env env, AuditPolicy policy, std::unique_ptr<AuditLogBackend> log,
         std::unique_ptr<AuditWebhookBackend> webhook);
 

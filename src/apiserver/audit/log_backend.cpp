@@ -65,14 +65,14 @@ struct AuditLogBackend::File {
       log::error("apiserver", "failed to open the audit log", {{"error", opened.error()}});
     }
     if (ec) return;
-    if (const auto removed = remove_old(rotated.filename()); !removed) {
+    if (const auto removed = apply_retention(rotated.filename()); !removed) {
       log::error("apiserver", "failed to apply the retention of audit logs",
                  {{"error", removed.error()}});
     }
   }
 
   // The directory may be shared, so backups are those in the list ".audit.log.backups".
-  Result<void> remove_old(std::string newest) const {
+  Result<void> apply_retention(std::string newest) const {
     const fs::path directory = path.parent_path();
     const std::string list = directory / ("." + path.filename().string() + ".backups");
     SKIFF_TRY(std::vector<std::string> backups, files::read_created(list));
@@ -127,7 +127,7 @@ Result<std::unique_ptr<AuditLogBackend>> AuditLogBackend::open(Env env,
 AuditLogBackend::AuditLogBackend(Env env, std::shared_ptr<File> file)
     : env_(env), file_(std::move(file)), unwritten_(std::make_shared<std::atomic<std::size_t>>(0)) {
   if (env_.metrics) {
-    lost_ =
+    dropped_ =
         &env_.metrics->counter("apiserver_audit_error_total",
                                "Number of audit events that were dropped or failed to be written.");
   }
@@ -141,7 +141,7 @@ AuditLogBackend::~AuditLogBackend() {
 
 void AuditLogBackend::write(std::string_view line) {
   if (*unwritten_ > kMaxUnwritten) {
-    if (lost_) lost_->add();
+    if (dropped_) dropped_->add();
     return;
   }
   const bool first = pending_.empty();

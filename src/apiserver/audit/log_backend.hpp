@@ -15,7 +15,7 @@ namespace skiff::apiserver {
 
 class AuditLogBackend {
  public:
-  // Opens the file; its directory is made where it is missing.
+  // Opens the file, and creates its directory if necessary.
   static Result<std::unique_ptr<AuditLogBackend>> open(Env env, const AuditSettings& settings);
   ~AuditLogBackend();  // flushes pending events
 
@@ -31,7 +31,7 @@ class AuditLogBackend {
   std::string pending_;
   std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
   std::shared_ptr<std::atomic<std::size_t>> unwritten_;  // bytes
-  metrics::Counter* lost_ = nullptr;
+  metrics::Counter* dropped_ = nullptr;
   BlockingPool writer_{1};
 };
 

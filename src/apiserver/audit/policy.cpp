@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <array>
 
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/views/audit.hpp"
 #include "skiff/apiserver/access.hpp"
 
 namespace skiff::apiserver {
@@ -15,12 +17,6 @@ constexpr std::array<std::string_view, 4> kLevels = {"None", "Metadata", "Reques
 constexpr std::array<std::string_view, 4> kStages = {"RequestReceived", "ResponseStarted",
                                                      "ResponseComplete", "Panic"};
 
-std::vector<std::string> strings(const Value& list) {
-  std::vector<std::string> out;
-  for (const Value& v : list.items()) out.push_back(v.as_string());
-  return out;
-}
-
 bool has(const std::vector<std::string>& list, std::string_view what) {
   return std::find(list.begin(), list.end(), what) != list.end();
 }
@@ -29,11 +25,11 @@ Error invalid_policy(const std::string& what) {
   return {Code::bad_request, "audit policy: " + what};
 }
 
-Result<std::uint8_t> read_stages(const Value& list) {
+Result<std::uint8_t> read_stages(api::ListView<std::string> list) {
   unsigned out = 0;
-  for (const Value& stage : list.items()) {
-    const auto at = std::find(kStages.begin(), kStages.end(), stage.as_string());
-    if (at == kStages.end()) return invalid_policy("unknown stage \"" + stage.as_string() + "\"");
+  for (const std::string& stage : list) {
+    const auto at = std::find(kStages.begin(), kStages.end(), stage);
+    if (at == kStages.end()) return invalid_policy("unknown stage \"" + stage + "\"");
     out |= 1U << static_cast<unsigned>(at - kStages.begin());
   }
   return static_cast<std::uint8_t>(out);
@@ -107,27 +103,28 @@ std::string_view name_of(AuditStage stage) noexcept {
 
 Result<AuditPolicy::Rule> AuditPolicy::parse_rule(const Value& document, std::uint8_t omitted,
                                                   bool omit_managed_fields) {
+  const api::auditv1::PolicyRule given(document);
   Rule rule;
-  const auto level = std::find(kLevels.begin(), kLevels.end(), document["level"].as_string());
+  const auto level = std::find(kLevels.begin(), kLevels.end(), given.level());
   if (level == kLevels.end()) {
-    return invalid_policy("level \"" + document["level"].as_string() +
+    return invalid_policy("level \"" + given.level() +
                           "\": expected None, Metadata, Request or RequestResponse");
   }
   rule.decision.level = static_cast<AuditLevel>(level - kLevels.begin());
-  SKIFF_TRY(const std::uint8_t own, read_stages(document["omitStages"]));
+  SKIFF_TRY(const std::uint8_t own, read_stages(given.omit_stages()));
   rule.decision.omitted = own | omitted;
-  rule.decision.omit_managed_fields = document["omitManagedFields"].as_bool(omit_managed_fields);
-  rule.users = strings(document["users"]);
-  rule.groups = strings(document["userGroups"]);
-  rule.verbs = strings(document["verbs"]);
-  rule.namespaces = strings(document["namespaces"]);
-  rule.urls = strings(document["nonResourceURLs"]);
-  for (const Value& r : document["resources"].items()) {
-    if (!r["resourceNames"].empty() && r["resources"].empty()) {
+  rule.decision.omit_managed_fields = given.has_omit_managed_fields() ? given.omit_managed_fields() : omit_managed_fields;
+  rule.users = api::to_vector(given.users());
+  rule.groups = api::to_vector(given.user_groups());
+  rule.verbs = api::to_vector(given.verbs());
+  rule.namespaces = api::to_vector(given.namespaces());
+  rule.urls = api::to_vector(given.non_resource_urls());
+  for (const auto r : given.resources()) {
+    if (!r.resource_names().json().empty() && r.resources().json().empty()) {
       return invalid_policy("resourceNames requires resources");
     }
     rule.resources.push_back(
-        {r["group"].as_string(), strings(r["resources"]), strings(r["resourceNames"])});
+        {r.group(), api::to_vector(r.resources()), api::to_vector(r.resource_names())});
   }
   if (!rule.urls.empty() && (!rule.resources.empty() || !rule.namespaces.empty())) {
     return invalid_policy("a rule cannot have both resources and nonResourceURLs");
@@ -144,16 +141,16 @@ Result<AuditPolicy::Rule> AuditPolicy::parse_rule(const Value& document, std::ui
 }
 
 Result<AuditPolicy> AuditPolicy::parse(const Value& document) {
-  const std::string& version = document["apiVersion"].as_string();
-  if (document["kind"].as_string() != "Policy" || version != "audit.k8s.io/v1") {
+  const api::auditv1::Policy policy(document);
+  if (policy.kind() != "Policy" || policy.api_version() != "audit.k8s.io/v1") {
     return invalid_policy("expected a document of kind Policy in audit.k8s.io/v1");
   }
-  if (document["rules"].empty()) return invalid_policy("at least one rule is required");
-  SKIFF_TRY(const std::uint8_t omitted, read_stages(document["omitStages"]));
-  const bool omit_managed_fields = document["omitManagedFields"].as_bool();
+  if (policy.rules().json().empty()) return invalid_policy("at least one rule is required");
+  SKIFF_TRY(const std::uint8_t omitted, read_stages(policy.omit_stages()));
+  const bool omit_managed_fields = policy.omit_managed_fields();
   AuditPolicy out;
-  for (const Value& rule : document["rules"].items()) {
-    SKIFF_TRY(Rule entry, parse_rule(rule, omitted, omit_managed_fields));
+  for (const auto rule : policy.rules()) {
+    SKIFF_TRY(Rule entry, parse_rule(rule.json(), omitted, omit_managed_fields));
     out.rules_.push_back(std::move(entry));
   }
   return out;

@@ -22,7 +22,7 @@ AuditWebhookBackend::AuditWebhookBackend(Env env, client::ClusterAccess access)
       buffer_(kMaxQueued, Shares::WhenLargest::refuse),
       arrived_(env.executor) {
   if (env_.metrics) {
-    lost_ =
+    dropped_ =
         &env_.metrics->counter("apiserver_audit_error_total",
                                "Number of audit events that were dropped or failed to be written.");
   }
@@ -31,12 +31,12 @@ AuditWebhookBackend::AuditWebhookBackend(Env env, client::ClusterAccess access)
 void AuditWebhookBackend::send(std::string event, std::string_view tenant) {
   Shares::Lease lease = buffer_.acquire(tenant);
   if (!lease) {
-    if (lost_) lost_->add();
+    if (dropped_) dropped_->add();
     return;
   }
   const auto at = queue_.insert(queue_.end(), QueuedEvent{std::move(event), std::move(lease)});
   at->lease.on_revoked([this, at] {
-    if (lost_) lost_->add();
+    if (dropped_) dropped_->add();
     queue_.erase(at);
   });
   if (queue_.size() == 1) arrived_.notify_all();
@@ -77,7 +77,7 @@ Task<void> AuditWebhookBackend::run() {
         R"({"kind":"EventList","apiVersion":"audit.k8s.io/v1","metadata":{},"items":[)";
     body.append(join(batch, ",")).append("]}");
     const bool delivered = co_await deliver(std::move(body));
-    if (!delivered && lost_) lost_->add(static_cast<double>(batch.size()));
+    if (!delivered && dropped_) dropped_->add(static_cast<double>(batch.size()));
   }
 }
 

@@ -36,7 +36,7 @@ class AuditWebhookBackend {
   Shares buffer_;
   std::list<QueuedEvent> queue_;  // oldest first
   Signal arrived_;
-  metrics::Counter* lost_ = nullptr;
+  metrics::Counter* dropped_ = nullptr;
 };
 
 }  // namespace skiff::apiserver

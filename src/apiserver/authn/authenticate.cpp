@@ -141,9 +141,9 @@ Result<UserPtr> Authenticator::from_bootstrap_token(std::string_view token) cons
     const auto text = base64_decode(api::corev1::Secret(secret->root()).data()[name]);
     return text ? *text : std::string();
   };
-  const bool kind = api::corev1::Secret(secret->root()).type() == "bootstrap.kubernetes.io/token";
+  const bool has_bootstrap_type = api::corev1::Secret(secret->root()).type() == "bootstrap.kubernetes.io/token";
   const bool valid =
-      kind && !secret->deleting() && field("token-id") == id &&
+      has_bootstrap_type && !secret->deleting() && field("token-id") == id &&
       pki::constant_time_equal(field("token-secret"), token.substr(kTokenIdLength + 1)) &&
       field("usage-bootstrap-authentication") == "true";
   if (!valid) return unauthorized();

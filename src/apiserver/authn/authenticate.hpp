@@ -23,7 +23,7 @@ class Authenticator {
   // Returns null if there are no credentials. Fails with unauthorized if they are invalid.
   Result<UserPtr> authenticate(const http::Request& request);
 
-  // A token on its own (TokenReview); `audiences` receives those it carries.
+  // Authenticates a token for a TokenReview. Reduces `audiences` to those that the token has.
   Result<UserPtr> check_token(std::string_view token, std::vector<std::string>& audiences);
 
   // Whether a token that was just rejected was signed by this cluster, and may be valid for a

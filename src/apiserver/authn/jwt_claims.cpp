@@ -1,6 +1,9 @@
 // Maps JWT claims to a user, by the rules of an AuthenticationConfiguration.
 #include "authn/jwt_issuer.hpp"
 
+#include "skiff/api/editors/authentication.hpp"
+#include "skiff/api/views/config.hpp"
+
 namespace skiff::apiserver {
 namespace {
 
@@ -39,18 +42,14 @@ Result<std::vector<std::string>> string_list(const Value& value, const std::stri
   return out;
 }
 
+// Unlike user_info(), includes empty fields, so that expressions need not test for them.
 Value as_document(const registry::User& user) {
-  Value groups = Value::array();
-  for (const std::string& group : user.groups) groups.push_back(group);
-  Value extra = Value::object();
-  for (const auto& [key, values] : user.extra) {
-    Value list = Value::array();
-    for (const std::string& value : values) list.push_back(value);
-    extra.set(key, std::move(list));
-  }
-  Value out = Value::object({{"username", user.name}, {"uid", user.uid}});
-  out.set("groups", std::move(groups));
-  out.set("extra", std::move(extra));
+  Value out;
+  const auto info = api::edit<api::authenticationv1::UserInfo>(out);
+  const Value no_extra = Value::object();
+  info.set_username(user.name).set_uid(user.uid).set_groups(user.groups);
+  info.set_extra(api::MapView<api::ListView<std::string>>(no_extra));
+  for (const auto& [key, values] : user.extra) info.extra().set(key, values);
   return out;
 }
 
@@ -59,13 +58,14 @@ Value as_document(const registry::User& user) {
 Result<ClaimRules::Mapping> ClaimRules::Mapping::parse(const Value& document,
                                                        const std::string& field) {
   Mapping out;
-  out.claim = document["claim"].as_string();
-  out.prefix = document["prefix"].as_string();
-  const std::string& text = document["expression"].as_string();
+  const api::configv1::PrefixedClaimOrExpression given(document);
+  out.claim = given.claim();
+  out.prefix = given.prefix().as_string();
+  const std::string& text = given.expression();
   if (!out.claim.empty() && !text.empty()) {
     return invalid_config(field, "claim and expression cannot both be set");
   }
-  if (!out.claim.empty() && !document["prefix"].is_string() && field != "claimMappings.uid") {
+  if (!out.claim.empty() && !given.prefix().is_string() && field != "claimMappings.uid") {
     return invalid_config(field + ".prefix", "required when claim is set; it may be \"\"");
   }
   if (!text.empty() && !out.prefix.empty()) {
@@ -83,13 +83,13 @@ Result<std::vector<ClaimRules::Rule>> ClaimRules::parse_rules(const Value& rules
                                                               const char* variable) {
   std::vector<Rule> out;
   for (std::size_t i = 0; i < rules.size(); ++i) {
-    const Value& item = rules[i];
+    const api::configv1::ClaimValidationRule item(rules[i]);
     const std::string path = field + "[" + std::to_string(i) + "]";
     Rule rule;
-    rule.claim = item["claim"].as_string();
-    rule.value = item["requiredValue"].as_string();
-    rule.text = item["expression"].as_string();
-    rule.message = item["message"].as_string();
+    rule.claim = item.claim();
+    rule.value = item.required_value();
+    rule.text = item.expression();
+    rule.message = item.message();
     if (rule.claim.empty() == rule.text.empty()) {
       return invalid_config(path, "exactly one of claim and expression is required");
     }
@@ -102,8 +102,8 @@ Result<std::vector<ClaimRules::Rule>> ClaimRules::parse_rules(const Value& rules
 }
 
 // Anyone can claim an unverified email address.
-static Result<void> check_email(const Value& document) {
-  const std::string& text = document["claimMappings"]["username"]["expression"].as_string();
+static Result<void> require_email_verified(const Value& document) {
+  const std::string& text = api::configv1::JWTAuthenticator(document).claim_mappings().username().expression();
   const bool uses = text.find("claims.email") != std::string::npos;
   if (!uses || api::to_json(document).find("claims.email_verified") != std::string::npos) return {};
   return invalid_config(
@@ -113,17 +113,18 @@ static Result<void> check_email(const Value& document) {
 }
 
 Result<ClaimRules> ClaimRules::parse(const Value& document) {
-  const Value& mappings = document["claimMappings"];
+  const api::configv1::JWTAuthenticator config(document);
+  const auto mappings = config.claim_mappings();
   ClaimRules out;
-  SKIFF_TRY(out.username_, Mapping::parse(mappings["username"], "claimMappings.username"));
+  SKIFF_TRY(out.username_, Mapping::parse(mappings.username().json(), "claimMappings.username"));
   if (out.username_.claim.empty() && !out.username_.expression) {
     return invalid_config("claimMappings.username", "claim or expression is required");
   }
-  SKIFF_TRY(out.groups_, Mapping::parse(mappings["groups"], "claimMappings.groups"));
-  SKIFF_TRY(out.uid_, Mapping::parse(mappings["uid"], "claimMappings.uid"));
-  SKIFF_CHECK(check_email(document));
-  for (const Value& extra : mappings["extra"].items()) {
-    const std::string& key = extra["key"].as_string();
+  SKIFF_TRY(out.groups_, Mapping::parse(mappings.groups().json(), "claimMappings.groups"));
+  SKIFF_TRY(out.uid_, Mapping::parse(mappings.uid().json(), "claimMappings.uid"));
+  SKIFF_CHECK(require_email_verified(document));
+  for (const auto extra : mappings.extra()) {
+    const std::string& key = extra.key();
     const std::string field = "claimMappings.extra[" + key + "]";
     const std::size_t slash = key.find('/');
     if (slash == std::string::npos || slash == 0 || slash + 1 == key.size()) {
@@ -134,13 +135,13 @@ Result<ClaimRules> ClaimRules::parse(const Value& document) {
         domain.ends_with(".k8s.io")) {
       return invalid_config(field, "the domains k8s.io and kubernetes.io are reserved");
     }
-    SKIFF_TRY(Program program, compile(extra["valueExpression"].as_string(), field, "claims"));
+    SKIFF_TRY(Program program, compile(extra.value_expression(), field, "claims"));
     out.extra_.emplace_back(key, std::move(program));
   }
   SKIFF_TRY(out.claim_rules_,
-            parse_rules(document["claimValidationRules"], "claimValidationRules", "claims"));
+            parse_rules(config.claim_validation_rules().json(), "claimValidationRules", "claims"));
   SKIFF_TRY(out.user_rules_,
-            parse_rules(document["userValidationRules"], "userValidationRules", "user"));
+            parse_rules(config.user_validation_rules().json(), "userValidationRules", "user"));
   return out;
 }
 

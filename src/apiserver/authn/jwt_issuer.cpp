@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "skiff/api/views/config.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/scope_exit.hpp"
 #include "skiff/base/text.hpp"
@@ -76,9 +77,9 @@ Result<std::unique_ptr<JwtIssuer>> JwtIssuer::make(Env env, const Value& documen
   };
   SKIFF_TRY(ClaimRules rules, ClaimRules::parse(document));
   std::unique_ptr<JwtIssuer> out(new JwtIssuer(env, std::move(rules)));
-  const Value& issuer = document["issuer"];
-  out->url_ = issuer["url"].as_string();
-  out->discovery_url_ = issuer["discoveryURL"].as_string();
+  const auto issuer = api::configv1::JWTAuthenticator(document).issuer();
+  out->url_ = issuer.url();
+  out->discovery_url_ = issuer.discovery_url();
   if (out->discovery_url_.empty()) {
     std::string base = out->url_;
     while (base.ends_with('/')) base.pop_back();
@@ -89,11 +90,9 @@ Result<std::unique_ptr<JwtIssuer>> JwtIssuer::make(Env env, const Value& documen
       return config_error("issuer.url \"" + *url + "\": expected an https:// URL");
     }
   }
-  for (const Value& audience : issuer["audiences"].items()) {
-    out->audiences_.push_back(audience.as_string());
-  }
+  for (const std::string& audience : issuer.audiences()) out->audiences_.push_back(audience);
   if (out->audiences_.empty()) return config_error("issuer.audiences: at least one is required");
-  if (out->audiences_.size() > 1 && issuer["audienceMatchPolicy"].as_string() != "MatchAny") {
+  if (out->audiences_.size() > 1 && issuer.audience_match_policy() != "MatchAny") {
     return config_error("issuer.audienceMatchPolicy: must be MatchAny for multiple audiences");
   }
   for (const std::string& name : algorithms) {
@@ -103,7 +102,7 @@ Result<std::unique_ptr<JwtIssuer>> JwtIssuer::make(Env env, const Value& documen
   }
   out->algorithms_ = std::move(algorithms);
   http::ClientOptions options;
-  options.tls.ca_pem = issuer["certificateAuthority"].as_string();
+  options.tls.ca_pem = issuer.certificate_authority();
   out->client_ = std::make_unique<http::Client>(env, std::move(options));
   return out;
 }

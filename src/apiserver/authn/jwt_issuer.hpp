@@ -17,7 +17,7 @@
 
 namespace skiff::apiserver {
 
-// Keys of a JSON Web Key Set (RFC 7517) that can sign tokens.
+// A signature verification key of a JSON Web Key Set (RFC 7517).
 struct JsonWebKey {
   std::string id;         // kid; may be empty
   std::string algorithm;  // alg; may be empty: any that fits the key
@@ -40,7 +40,7 @@ class ClaimRules {
  public:
   // Fails with bad_request if the entry is invalid.
   static Result<ClaimRules> parse(const api::Value& document);
-  // unauthorized, with the reason, when a rule refuses the claims. Groups do not yet have
+  // Fails with unauthorized if a rule rejects the claims. The caller adds the group
   // system:authenticated.
   Result<registry::User> user_of(const api::Value& claims) const;
 

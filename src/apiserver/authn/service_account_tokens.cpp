@@ -36,15 +36,6 @@ Value reference(const std::string& name, const std::string& uid) {
   return Value::object({{"name", name}, {"uid", uid}});
 }
 
-// The payload of a token, unverified.
-Result<Value> payload(std::string_view token) {
-  const auto first = token.find('.');
-  const auto second = first == std::string_view::npos ? first : token.find('.', first + 1);
-  if (second == std::string_view::npos) return token_error("the token is not a JSON Web Token");
-  SKIFF_TRY(const std::string json, base64url_decode(token.substr(first + 1, second - first - 1)));
-  return api::parse_json(json);
-}
-
 void add_extra(User& user, std::string_view key, const std::string& value) {
   if (value.empty()) return;
   user.extra.emplace_back("authentication.kubernetes.io/" + std::string(key),
@@ -142,13 +133,6 @@ Result<registry::IssuedToken> ServiceAccountTokens::issue(
   payload.set("sub", std::string(kSubject) + claims.ns + ":" + claims.name);
   out.token = pki::sign_token(state_->options.signing_key, api::to_json(payload));
   return out;
-}
-
-bool ServiceAccountTokens::applies_to(std::string_view token) const {
-  const auto claims = payload(token);
-  if (!claims) return false;
-  const std::string& issuer = (*claims)["iss"].as_string();
-  return issuer == state_->options.issuer || issuer == kLegacyIssuer;
 }
 
 Result<ServiceAccountTokens::Verified> ServiceAccountTokens::verify(

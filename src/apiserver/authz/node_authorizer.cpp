@@ -14,9 +14,9 @@ namespace {
 namespace corev1 = api::corev1;
 
 constexpr std::string_view kUserPrefix = "system:node:";
-constexpr std::string_view kNodes = "system:nodes";
+constexpr std::string_view kNodesGroup = "system:nodes";
 constexpr std::string_view kPods = "/core/pods/";
-constexpr std::string_view kLeases = "kube-node-lease";
+constexpr std::string_view kNodeLeaseNamespace = "kube-node-lease";
 constexpr const char* kNodeName = "spec.nodeName";
 
 api::ObjectPtr find_object(const store::Store& store, std::string_view group,
@@ -49,7 +49,7 @@ api::ObjectPtr bound_volume(const store::Store& store, const std::string& ns,
 std::string NodeAuthorizer::node_of(const registry::User& user) {
   if (!user.name.starts_with(kUserPrefix)) return "";
   const bool member =
-      std::find(user.groups.begin(), user.groups.end(), kNodes) != user.groups.end();
+      std::find(user.groups.begin(), user.groups.end(), kNodesGroup) != user.groups.end();
   return member ? user.name.substr(kUserPrefix.size()) : "";
 }
 
@@ -104,7 +104,7 @@ bool NodeAuthorizer::uses(const std::string& node, std::string_view kind, const 
   return refresh(node).count.contains(std::string(kind) + "/" + ns + "/" + name);
 }
 
-bool NodeAuthorizer::is_own_pod(const std::string& node, const Attributes& a) const {
+bool NodeAuthorizer::may_access_pod(const std::string& node, const Attributes& a) const {
   const api::ObjectPtr pod = find_object(store_, "", "pods", a.ns, a.name);
   if (pod && corev1::Pod(pod->root()).spec().node_name() == node) return true;
   // Here a name can match in every namespace, or a pod that is created later.
@@ -152,7 +152,7 @@ bool NodeAuthorizer::is_volume_secret(const std::string& node, const std::string
 
 bool NodeAuthorizer::is_related_in_core_group(const std::string& node, const Attributes& a) {
   const std::string& kind = a.resource;
-  if (kind == "pods") return is_own_pod(node, a);
+  if (kind == "pods") return may_access_pod(node, a);
   // Every node needs routes to all others.
   if (kind == "nodes") return is_read(a) || a.verb == "create" || a.name == node;
   if (kind == "persistentvolumes") return may_access_volume(node, a);
@@ -179,7 +179,7 @@ bool NodeAuthorizer::is_related(const std::string& node, const Attributes& a) {
   if (a.group == "coordination.k8s.io") {
     // Unread changes keep old versions of pods in memory, so read them with every heartbeat.
     if (nodes_.contains(node)) refresh(node);
-    return a.ns == kLeases && (a.name == node || (a.name.empty() && a.verb == "create"));
+    return a.ns == kNodeLeaseNamespace && (a.name == node || (a.name.empty() && a.verb == "create"));
   }
   if (a.group == "storage.k8s.io") {
     if (kind == "csinodes") return a.name == node || a.verb == "create";

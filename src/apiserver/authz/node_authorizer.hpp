@@ -53,7 +53,7 @@ class NodeAuthorizer {
   static void apply(NodeReferences& uses, const store::Item& pod, bool erased);
   bool uses(const std::string& node, std::string_view kind, const std::string& ns,
             const std::string& name);
-  bool is_own_pod(const std::string& node, const Attributes& a) const;
+  bool may_access_pod(const std::string& node, const Attributes& a) const;
   bool has_network_policies() const;
   bool may_access_volume(const std::string& node, const Attributes& a);
   bool is_related_in_core_group(const std::string& node, const Attributes& a);

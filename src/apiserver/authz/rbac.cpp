@@ -12,7 +12,7 @@ namespace rbacv1 = api::rbacv1;
 
 using api::Value;
 
-constexpr std::string_view kPrefix = Rbac::kRules;
+constexpr std::string_view kPrefix = Rbac::kKeyPrefix;
 
 bool has(const std::vector<std::string>& list, std::string_view what) {
   return std::find(list.begin(), list.end(), what) != list.end();
@@ -174,7 +174,7 @@ void Rbac::refresh() {
     bindings_.clear();
     by_subject_.clear();
   };
-  rules_.catch_up(clear, [&](const store::Item& item, bool erased) { apply(item, erased); });
+  mirror_.catch_up(clear, [&](const store::Item& item, bool erased) { apply(item, erased); });
 }
 
 template <class F>

@@ -34,12 +34,12 @@ struct PolicyRule {
 // Private to Authorizer, so that no check can bypass the other members of the chain.
 class Rbac {
  public:
-  static constexpr std::string_view kRules = "/rbac.authorization.k8s.io/";  // their keys
+  static constexpr std::string_view kKeyPrefix = "/rbac.authorization.k8s.io/";  // store key prefix
 
  private:
   friend class Authorizer;
 
-  explicit Rbac(store::Store& store) : rules_(store, kRules) {}
+  explicit Rbac(store::Store& store) : mirror_(store, kKeyPrefix) {}
 
   bool allows(const User& user, const Attributes& a);
   // Every rule that applies to `user` in `ns` ("" for cluster scope only).
@@ -58,7 +58,7 @@ class Rbac {
   template <class F>
   void visit(const User& user, const std::string& ns, F&& each);
 
-  StoreMirror rules_;
+  StoreMirror mirror_;
   std::unordered_map<std::string, std::vector<PolicyRule>> roles_;  // by store key
   std::unordered_map<std::string, Binding> bindings_;               // by store key
   std::unordered_map<std::string, std::set<std::string>> by_subject_;

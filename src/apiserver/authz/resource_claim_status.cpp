@@ -13,10 +13,10 @@ namespace resourcev1 = api::resourcev1;
 
 using DeviceStatuses = api::ListView<resourcev1::AllocatedDeviceStatus>;
 
-constexpr const char* kNodeOfToken = "authentication.kubernetes.io/node-name";
+constexpr const char* kNodeNameExtra = "authentication.kubernetes.io/node-name";
 
-// Empty: one of the verbs is allowed. Else why the first is not.
-std::string rejection(AccessChecks& checks, const User& user, const std::vector<std::string>& verbs,
+// Returns "" if any of the verbs is allowed, or else the error message for the first.
+std::string denial_message(AccessChecks& checks, const User& user, const std::vector<std::string>& verbs,
                       std::string_view subresource, const std::string& ns,
                       const std::string& name) {
   std::string first;
@@ -49,7 +49,7 @@ std::string node_of(resourcev1::AllocationResult allocation) {
 // Returns true if the user's token is bound to a pod on `node`.
 bool runs_on(const User& user, const std::string& node) {
   return !node.empty() && std::ranges::any_of(user.extra, [&](const auto& extra) {
-    return extra.first == kNodeOfToken && extra.second == std::vector<std::string>{node};
+    return extra.first == kNodeNameExtra && extra.second == std::vector<std::string>{node};
   });
 }
 
@@ -80,7 +80,7 @@ Result<void> admit_claim_status(AccessChecks& checks, const registry::AdmissionR
   const bool binds = now.allocation().json() != before.allocation().json() ||
                      now.reserved_for().json() != before.reserved_for().json();
   const std::string reason =
-      binds ? rejection(checks, user, {"update", "patch"}, "binding", "", "") : "";
+      binds ? denial_message(checks, user, {"update", "patch"}, "binding", "", "") : "";
   if (!reason.empty()) {
     errors.forbidden("status.allocation",
                      "changing status.allocation or status.reservedFor requires "
@@ -94,7 +94,7 @@ Result<void> admit_claim_status(AccessChecks& checks, const registry::AdmissionR
     }
     for (const std::string& driver : changed_drivers(now.devices(), before.devices())) {
       const std::string denial =
-          rejection(checks, user, verbs, "driver", request.target->ns, driver);
+          denial_message(checks, user, verbs, "driver", request.target->ns, driver);
       if (denial.empty()) continue;
       errors.forbidden("status.devices",
                        "changing status.devices requires resource=\"resourceclaims/driver\", "

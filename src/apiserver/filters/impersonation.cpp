@@ -71,25 +71,25 @@ bool runs_on(const User& user, const std::string& node) {
 
 // Constrained impersonation (KEP-5284) needs two permissions: to impersonate that type of identity,
 // and to make this request while doing so.
-bool allowed_for_request(AccessChecks& checks, const User& real, const User& impersonated,
-                         std::vector<Attributes> grants, const Attributes& request) {
+bool allows_constrained_impersonation(AccessChecks& checks, const User& real, const User& impersonated,
+                         std::vector<Attributes> permissions, const Attributes& request) {
   const auto may_impersonate = [&](const std::string& mode) {
     Attributes action = request;
     action.verb = "impersonate-on:" + mode + ":" + request.verb;
-    return checks.allows(real, action) && std::ranges::all_of(grants, [&](Attributes a) {
+    return checks.allows(real, action) && std::ranges::all_of(permissions, [&](Attributes a) {
              a.verb = "impersonate:" + mode;
              a.group = kGroup;
              return !a.name.empty() && checks.allows(real, a);
            });
   };
-  const bool only_a_name = grants.size() == 1;
+  const bool only_a_name = permissions.size() == 1;
   if (impersonated.name.starts_with(kAccount))
     return only_a_name && may_impersonate("serviceaccount");
   if (!impersonated.name.starts_with(kNode))
     return !has(impersonated.groups, "system:masters") && may_impersonate("user-info");
   if (!only_a_name) return false;
   const std::string node = impersonated.name.substr(kNode.size());
-  grants.front() = {.resource = "nodes", .name = node};
+  permissions.front() = {.resource = "nodes", .name = node};
   return may_impersonate("arbitrary-node") ||
          (runs_on(real, node) && may_impersonate("associated-node"));
 }
@@ -111,17 +111,17 @@ Result<UserPtr> impersonate(const Context& c, AccessChecks& checks) {
     return Error{Code::bad_request,
                  "requested a group, uid or extra to impersonate without a user"};
   }
-  SKIFF_TRY(const std::vector<Attributes> grants, required_permissions(*user));
+  SKIFF_TRY(const std::vector<Attributes> permissions, required_permissions(*user));
   if (api::feature_enabled("ConstrainedImpersonation") &&
-      allowed_for_request(checks, *real, *user, grants, attributes_of(c))) {
+      allows_constrained_impersonation(checks, *real, *user, permissions, attributes_of(c))) {
     if (user->name.starts_with(kNode)) user->groups = {"system:nodes"};
   } else {
-    for (const Attributes& a : grants) {
+    for (const Attributes& a : permissions) {
       SKIFF_CHECK(checks.require(*real, a));
     }
   }
   if (user->groups.empty() && user->name.starts_with(kAccount)) {
-    user->groups = {"system:serviceaccounts", "system:serviceaccounts:" + grants.front().ns};
+    user->groups = {"system:serviceaccounts", "system:serviceaccounts:" + permissions.front().ns};
   }
   const bool anonymous = user->name == "system:anonymous";
   const char* implicit_group = anonymous ? "system:unauthenticated" : "system:authenticated";

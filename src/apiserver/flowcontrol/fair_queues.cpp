@@ -10,7 +10,7 @@ FairQueues::FairQueues(Shape shape) : shape_(shape) {
   queues_.resize(shape_.queues);
 }
 
-// Each card is one of those that are left: the hash is read as digits of shrinking bases.
+// Reads the hash as a mixed-radix number, each digit of which selects one of the remaining queues.
 std::vector<std::size_t> FairQueues::hand(std::uint64_t flow) const {
   std::vector<std::size_t> cards;
   cards.reserve(shape_.hand_size);
@@ -37,7 +37,7 @@ bool FairQueues::push(QueuedRequest* request, bool force) {
   }
   Queue& queue = queues_[best];
   if (queue.waiting.size() >= shape_.length && !force) return false;
-  // A queue that was idle has no claim on the time that has passed.
+  // An idle queue does not accumulate credit.
   if (queue.waiting.empty()) queue.start = std::max(queue.start, now_);
   request->queue = best;
   queue.waiting.push_back(request);

@@ -126,7 +126,7 @@ class FlowControl::WaitGuard {
 FlowControl::FlowControl(Env env, registry::Registry& registry, Options options)
     : env_(env),
       options_(options),
-      changes_(registry.store(), kPrefix),
+      mirror_(registry.store(), kPrefix),
       check_latency_(env.executor) {}
 
 FlowControl::~FlowControl() = default;
@@ -226,7 +226,7 @@ void FlowControl::refresh() {
     documents_.clear();
     stale_ = true;
   };
-  changes_.catch_up(clear, [&](const store::Item& item, bool erased) { apply(item, erased); });
+  mirror_.catch_up(clear, [&](const store::Item& item, bool erased) { apply(item, erased); });
   if (stale_) rebuild();
 }
 

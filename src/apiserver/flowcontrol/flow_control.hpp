@@ -132,7 +132,7 @@ class FlowControl {
 
   Env env_;
   Options options_;
-  StoreMirror changes_;
+  StoreMirror mirror_;
   std::map<std::string, api::Value> documents_;  // by store key
   bool stale_ = true;
   std::map<std::string, std::shared_ptr<PriorityLevel>, std::less<>> levels_;

@@ -15,7 +15,7 @@ struct FlowSchema {
     std::vector<std::string> users;   // "*": all
     std::vector<std::string> groups;  // "*": all
     // "system:serviceaccount:NAMESPACE:", followed by the name unless all match.
-    std::vector<std::string> accounts;
+    std::vector<std::string> service_accounts;
     bool contain(const registry::User& user) const;
   };
   struct ResourceRule {

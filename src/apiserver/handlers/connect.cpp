@@ -1,6 +1,7 @@
 #include "handlers/connect.hpp"
 
 #include "proxy/upgrade.hpp"
+#include "skiff/api/editors/admission.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/query_flag.hpp"
 #include "skiff/http/websocket.hpp"
@@ -13,7 +14,7 @@ namespace {
 
 constexpr std::size_t kMaxErrorBytes = 64 * 1024;
 
-// The request's options as the kubelet wants them.
+// Translates the request's options to the kubelet's query parameters.
 http::Query kubelet_query(const http::Query& q, std::string_view subresource) {
   http::Query out;
   if (subresource == "portforward") {
@@ -29,24 +30,28 @@ http::Query kubelet_query(const http::Query& q, std::string_view subresource) {
   return out;
 }
 
-// The request's options as the document that admission looks at ("PodExecOptions").
+// The request's options as the object for admission, such as a PodExecOptions.
 Value options_document(const Context& c) {
   const http::Query& q = c.request.query;
   const std::string& sub = c.info.subresource;
   const api::Subresource& kind = *c.resource->subresource(sub);
-  Value out = Value::object({{"kind", kind.kind}, {"apiVersion", "v1"}});
+  Value out;
+  api::edit<api::metav1::TypeMeta>(out).set_kind(kind.kind).set_api_version("v1");
   if (sub == "proxy") return out;
   if (sub == "portforward") {
+    const auto ports = api::edit<api::admissionv1::PodPortForwardOptions>(out).ports();
     for (const std::string_view port : q.all("ports")) {
-      out.member("ports").push_back(std::atoi(std::string(port).c_str()));
+      ports.add(std::atoi(std::string(port).c_str()));
     }
     return out;
   }
-  for (const std::string_view flag : {"stdin", "stdout", "stderr", "tty"}) {
-    if (http::is_on(q, flag)) out.set(flag, true);
-  }
-  if (!q.get("container").empty()) out.set("container", q.get("container"));
-  for (const std::string_view part : q.all("command")) out.member("command").push_back(part);
+  const auto options = api::edit<api::admissionv1::PodExecOptions>(out);
+  if (http::is_on(q, "stdin")) options.set_stdin(true);
+  if (http::is_on(q, "stdout")) options.set_stdout(true);
+  if (http::is_on(q, "stderr")) options.set_stderr(true);
+  if (http::is_on(q, "tty")) options.set_tty(true);
+  options.set_container(api::omit_empty(q.get("container")));
+  for (const std::string_view part : q.all("command")) options.command().add(part);
   return out;
 }
 
@@ -111,7 +116,7 @@ Task<Result<void>> ConnectHandler::serve(std::unique_ptr<Context>* context,
     co_return Error{Code::internal, "error dialing backend: " + response.error().message};
   }
   if ((*response)->status() != 101) co_return co_await forward_error(&c, response->get(), exchange);
-  co_return co_await join_upgrade(env_.clock, context, std::move(*response), exchange);
+  co_return co_await relay_upgrade(env_.clock, context, std::move(*response), exchange);
 }
 
 }  // namespace skiff::apiserver

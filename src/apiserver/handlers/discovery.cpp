@@ -3,6 +3,7 @@
 #include "serializer/negotiation.hpp"
 #include "serializer/response_encoder.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/api/editors/apidiscovery.hpp"
 #include "skiff/api/group_priority.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/base/text.hpp"
@@ -11,6 +12,7 @@
 namespace skiff::apiserver {
 namespace {
 
+namespace apidiscoveryv2 = api::apidiscoveryv2;
 using api::Value;
 
 std::string aggregated_type(std::string_view version) {
@@ -67,8 +69,7 @@ struct Group {
   std::vector<Version> versions;  // the preferred one first
 };
 
-// The server's own API of APIServices comes first; metrics.k8s.io where a metrics server would put
-// it.
+// Returns the group and version priorities. metrics.k8s.io gets those that metrics-server uses.
 std::pair<int, int> default_priority(const api::Resource& r) {
   if (r.custom) return {api::kCustomGroupPriority, api::kCustomVersionPriority};
   if (r.group == "apiregistration.k8s.io") return {20000, 1};
@@ -76,7 +77,7 @@ std::pair<int, int> default_priority(const api::Resource& r) {
   return p ? std::pair(p->group_priority, p->version_priority) : std::pair(100, 100);
 }
 
-Version& version_of(std::vector<Group>& groups, std::string_view group, std::string_view version,
+Version& find_or_add_version(std::vector<Group>& groups, std::string_view group, std::string_view version,
                     std::pair<int, int> priority) {
   auto g = std::find_if(groups.begin(), groups.end(),
                         [&](const Group& known) { return known.name == group; });
@@ -101,7 +102,7 @@ void sort(std::vector<Group>& groups) {
   });
 }
 
-Value verbs(std::uint16_t mask) {
+std::vector<std::string> verb_names(std::uint16_t mask) {
   // In the order upstream lists them: alphabetical.
   static constexpr std::pair<api::Verb, std::string_view> kNames[] = {
       {api::kCreate, "create"},
@@ -112,16 +113,10 @@ Value verbs(std::uint16_t mask) {
       {api::kPatch, "patch"},
       {api::kUpdate, "update"},
       {api::kWatch, "watch"}};
-  Value out = Value::array();
+  std::vector<std::string> out;
   for (const auto& [bit, name] : kNames) {
-    if ((mask & bit) != 0) out.push_back(name);
+    if ((mask & bit) != 0) out.emplace_back(name);
   }
-  return out;
-}
-
-Value names(std::span<const std::string_view> list) {
-  Value out = Value::array();
-  for (const std::string_view n : list) out.push_back(n);
   return out;
 }
 
@@ -141,120 +136,99 @@ std::string storage_hash(const api::Resource& r) {
   return base64_encode(pki::sha256(text).substr(0, 8));
 }
 
-Value legacy_resource(const api::Resource& r) {
-  Value out = Value::object({{"name", r.plural},
-                             {"singularName", r.singular},
-                             {"namespaced", r.namespaced},
-                             {"kind", r.kind},
-                             {"verbs", verbs(r.verbs)}});
-  if (!r.short_names.empty()) out.set("shortNames", names(r.short_names));
-  if (!r.categories.empty()) out.set("categories", names(r.categories));
-  if (r.allows(api::kGet)) out.set("storageVersionHash", storage_hash(r));
-  return out;
+void fill_legacy_resource(api::Editor<api::metav1::APIResource> out, const api::Resource& r) {
+  out.set_name(r.plural).set_singular_name(r.singular).set_namespaced(r.namespaced);
+  out.set_kind(r.kind).set_verbs(verb_names(r.verbs));
+  for (const std::string_view name : r.short_names) out.short_names().add(name);
+  for (const std::string_view name : r.categories) out.categories().add(name);
+  if (r.allows(api::kGet)) out.set_storage_version_hash(storage_hash(r));
 }
 
-Value legacy_subresource(const api::Resource& r, const api::Subresource& s) {
-  const std::string name = std::string(r.plural) + "/" + std::string(s.name);
-  Value out = Value::object({{"name", name}, {"singularName", ""}, {"namespaced", r.namespaced}});
+void fill_legacy_subresource(api::Editor<api::metav1::APIResource> out, const api::Resource& r,
+                             const api::Subresource& s) {
+  out.set_name(std::string(r.plural) + "/" + std::string(s.name));
+  out.set_singular_name("").set_namespaced(r.namespaced);
   if (!s.version.empty() && (s.group != r.group || s.version != r.version)) {
-    if (!s.group.empty()) out.set("group", s.group);
-    out.set("version", s.version);
+    out.set_group(api::omit_empty(s.group)).set_version(s.version);
   }
-  out.set("kind", s.kind);
-  out.set("verbs", verbs(s.verbs));
-  return out;
+  out.set_kind(s.kind).set_verbs(verb_names(s.verbs));
 }
 
 Value legacy_list(std::string_view group, std::string_view version,
                   const std::vector<const api::Resource*>& resources) {
-  Value list = Value::array();
+  Value doc;
+  const auto out = api::edit<api::metav1::APIResourceList>(doc);
+  out.set_kind("APIResourceList").set_api_version("v1");
+  const auto list = out.set_group_version(group_version(group, version)).resources();
+  list.reset();
   for (const api::Resource* r : resources) {
-    list.push_back(legacy_resource(*r));
-    for (const api::Subresource& s : r->subresources) list.push_back(legacy_subresource(*r, s));
+    fill_legacy_resource(list.add(), *r);
+    for (const api::Subresource& s : r->subresources) fill_legacy_subresource(list.add(), *r, s);
   }
-  Value out = Value::object({{"kind", "APIResourceList"}, {"apiVersion", "v1"}});
-  out.set("groupVersion", group_version(group, version));
-  out.set("resources", std::move(list));
-  return out;
+  return doc;
 }
 
-Value version_entry(std::string_view group, std::string_view version) {
-  return Value::object({{"groupVersion", group_version(group, version)}, {"version", version}});
-}
-
-Value legacy_group(const Group& g, bool top_level) {
-  Value versions = Value::array();
-  for (const Version& v : g.versions) versions.push_back(version_entry(g.name, v.name));
-  Value out = Value::object();
-  if (top_level) {
-    out.set("kind", "APIGroup");
-    out.set("apiVersion", "v1");
+api::Document<api::metav1::APIGroup> legacy_group(const Group& g, bool top_level) {
+  api::Document<api::metav1::APIGroup> doc;
+  const auto out = doc.edit();
+  if (top_level) out.set_kind("APIGroup").set_api_version("v1");
+  out.set_name(g.name);
+  for (const Version& v : g.versions) {
+    out.versions().add().set_group_version(group_version(g.name, v.name)).set_version(v.name);
   }
-  out.set("name", g.name);
-  out.set("versions", std::move(versions));
-  out.set("preferredVersion", version_entry(g.name, g.versions.front().name));
-  return out;
+  out.set_preferred_version(doc->versions()[0]);
+  return doc;
 }
 
-Value response_kind(std::string_view group, std::string_view version, std::string_view kind) {
-  return Value::object({{"group", group}, {"version", version}, {"kind", kind}});
-}
-
-Value aggregated_resource(const api::Resource& r) {
-  Value out = Value::object({{"resource", r.plural}});
-  out.set("responseKind", response_kind(r.group, r.version, r.kind));
-  out.set("scope", r.namespaced ? "Namespaced" : "Cluster");
-  out.set("singularResource", r.singular);
-  out.set("verbs", verbs(r.verbs));
-  if (!r.short_names.empty()) out.set("shortNames", names(r.short_names));
-  if (!r.categories.empty()) out.set("categories", names(r.categories));
-  Value subresources = Value::array();
+void fill_aggregated_resource(api::Editor<apidiscoveryv2::APIResourceDiscovery> out,
+                              const api::Resource& r) {
+  using Scope = apidiscoveryv2::ResourceScope;
+  out.set_resource(r.plural);
+  out.response_kind().set_group(r.group).set_version(r.version).set_kind(r.kind);
+  out.set_scope(r.namespaced ? Scope::kNamespaced : Scope::kCluster);
+  out.set_singular_resource(r.singular).set_verbs(verb_names(r.verbs));
+  for (const std::string_view name : r.short_names) out.short_names().add(name);
+  for (const std::string_view name : r.categories) out.categories().add(name);
   for (const api::Subresource& s : r.subresources) {
-    Value sub = Value::object({{"subresource", s.name}});
-    const bool own = s.version.empty();
-    sub.set("responseKind",
-            response_kind(own ? r.group : s.group, own ? r.version : s.version, s.kind));
-    sub.set("verbs", verbs(s.verbs));
-    subresources.push_back(std::move(sub));
+    const auto sub = out.subresources().add().set_subresource(s.name);
+    const bool inherits = s.version.empty();
+    sub.response_kind()
+        .set_group(inherits ? r.group : s.group)
+        .set_version(inherits ? r.version : s.version)
+        .set_kind(s.kind);
+    sub.set_verbs(verb_names(s.verbs));
   }
-  if (!subresources.empty()) out.set("subresources", std::move(subresources));
-  return out;
 }
 
-Value aggregated_group(const Group& g) {
-  Value versions = Value::array();
+void fill_aggregated_group(api::Editor<apidiscoveryv2::APIGroupDiscovery> out, const Group& g) {
+  out.metadata().set_name(api::omit_empty(g.name));
   for (const Version& v : g.versions) {
     if (!v.remote.is_null()) {
-      versions.push_back(v.remote);
+      out.versions().add(apidiscoveryv2::APIVersionDiscovery(v.remote));
       continue;
     }
-    Value list = Value::array();
-    for (const api::Resource* r : v.resources) list.push_back(aggregated_resource(*r));
-    Value one = Value::object({{"version", v.name}});
-    one.set("resources", std::move(list));
-    one.set("freshness", "Current");
-    versions.push_back(std::move(one));
+    const auto entry = out.versions().add().set_version(v.name);
+    entry.resources().reset();
+    for (const api::Resource* r : v.resources) {
+      fill_aggregated_resource(entry.resources().add(), *r);
+    }
+    entry.set_freshness(apidiscoveryv2::DiscoveryFreshness::kCurrent);
   }
-  Value metadata = Value::object();
-  if (!g.name.empty()) metadata.set("name", g.name);
-  Value out = Value::object({{"metadata", std::move(metadata)}});
-  out.set("versions", std::move(versions));
-  return out;
 }
 
 Value aggregated(const std::vector<Group>& all, bool core, std::string_view version) {
-  Value items = Value::array();
+  Value doc;
+  const auto out = api::edit<apidiscoveryv2::APIGroupDiscoveryList>(doc);
+  out.set_kind("APIGroupDiscoveryList");
+  out.set_api_version("apidiscovery.k8s.io/" + std::string(version)).metadata();
+  out.items().reset();
   for (const Group& g : all) {
-    if (g.name.empty() == core) items.push_back(aggregated_group(g));
+    if (g.name.empty() == core) fill_aggregated_group(out.items().add(), g);
   }
-  Value out = Value::object({{"kind", "APIGroupDiscoveryList"}});
-  out.set("apiVersion", "apidiscovery.k8s.io/" + std::string(version));
-  out.set("metadata", Value::object());
-  out.set("items", std::move(items));
-  return out;
+  return doc;
 }
 
-// The version of the aggregated document the client wants most, or "" for the legacy one.
+// The version of aggregated discovery that the client prefers, or "" for legacy discovery.
 std::string wanted_version(const http::Request& request) {
   for (const MediaRange& range : parse_accept(request.headers.get("Accept"))) {
     if (range.type != "application/json") continue;
@@ -270,9 +244,9 @@ std::string wanted_version(const http::Request& request) {
 }  // namespace
 
 void Discovery::refresh() {
-  const std::uint64_t now = catalog_.generation() + aggregator_.generation() + remote_.generation();
-  if (generation_ == now) return;
-  generation_ = now;
+  const std::uint64_t input_generation = catalog_.generation() + aggregator_.generation() + remote_.generation();
+  if (generation_ == input_generation) return;
+  generation_ = input_generation;
   documents_.clear();
   aggregated_.clear();
   const std::vector<api::ResourcePtr> resources = catalog_.all();
@@ -283,11 +257,11 @@ void Discovery::refresh() {
     const auto priority =
         api_service ? std::pair(api_service->group_priority, api_service->version_priority)
                     : default_priority(*r);
-    version_of(all, r->group, r->version, priority).resources.push_back(r.get());
+    find_or_add_version(all, r->group, r->version, priority).resources.push_back(r.get());
   }
   for (const ApiServicePtr& other : aggregator_.remotes()) {
     const std::pair priority(other->group_priority, other->version_priority);
-    version_of(all, other->group, other->version, priority).remote = remote_.version(*other);
+    find_or_add_version(all, other->group, other->version, priority).remote = remote_.version(*other);
   }
   sort(all);
   const auto add = [](auto& into, std::string path, const Value& doc) {
@@ -295,25 +269,25 @@ void Discovery::refresh() {
     std::string etag = "\"" + pki::sha256_hex(json) + "\"";
     into.emplace(std::move(path), Document{http::Buffer(std::move(json)), std::move(etag)});
   };
-  Value versions = Value::object({{"kind", "APIVersions"}, {"versions", Value::array({"v1"})}});
-  versions.set("serverAddressByClientCIDRs", Value::array());
-  add(documents_, "/api", versions);
-  Value list = Value::array();
+  api::Document<api::metav1::APIVersions> versions;
+  versions.edit().set_kind("APIVersions").versions().add("v1");
+  versions.edit().server_address_by_client_cidrs().reset();
+  add(documents_, "/api", versions.json());
+  api::Document<api::metav1::APIGroupList> group_list;
+  group_list.edit().set_kind("APIGroupList").set_api_version("v1").groups().reset();
   for (const Group& g : all) {
     const bool core = g.name.empty();
     const std::string base = core ? "/api" : "/apis/" + g.name;
     if (!core) {
-      list.push_back(legacy_group(g, false));
-      add(documents_, base, legacy_group(g, true));
+      group_list.edit().groups().add(legacy_group(g, false));
+      add(documents_, base, legacy_group(g, true).json());
     }
     for (const Version& v : g.versions) {
       if (!v.remote.is_null()) continue;  // served by an aggregated API server
       add(documents_, base + "/" + v.name, legacy_list(g.name, v.name, v.resources));
     }
   }
-  Value group_list = Value::object({{"kind", "APIGroupList"}, {"apiVersion", "v1"}});
-  group_list.set("groups", std::move(list));
-  add(documents_, "/apis", group_list);
+  add(documents_, "/apis", group_list.json());
   for (const std::string_view version : {"v2", "v2beta1"}) {
     add(aggregated_, "/api " + std::string(version), aggregated(all, true, version));
     add(aggregated_, "/apis " + std::string(version), aggregated(all, false, version));

@@ -14,7 +14,7 @@ namespace {
 using api::Value;
 using registry::ObjectPtr;
 
-// Older readings are fetched again.
+// Older samples are fetched again.
 constexpr Duration kCacheTtl = 5s;
 // Interval between the first two samples. A shorter one would be too noisy.
 constexpr Duration kInitialWindow = 1s;
@@ -22,7 +22,7 @@ constexpr Duration kInitialWindow = 1s;
 constexpr Duration kSampleExpiry = 2min;
 constexpr std::size_t kMaxSummary = 16 << 20;
 
-UsageSample parse_reading(const Value& v, WallTime at) {
+UsageSample parse_sample(const Value& v, WallTime at) {
   return {at, v["cpu"]["usageCoreNanoSeconds"].as_int(), v["memory"]["workingSetBytes"].as_int()};
 }
 
@@ -58,7 +58,7 @@ const UsageSample* find(const std::map<std::string, UsageSample>& all, const std
   return at == all.end() ? nullptr : &at->second;
 }
 
-// Null unless every container has both readings: half a pod would look idle.
+// Null unless every container has both samples, because a partial sum would understate the usage.
 Value pod_metrics(const api::Object& pod, const std::map<std::string, UsageSample>& before,
                   const std::map<std::string, UsageSample>& after) {
   if (after.empty()) return {};
@@ -66,9 +66,9 @@ Value pod_metrics(const api::Object& pod, const std::map<std::string, UsageSampl
   const UsageSample* first = find(before, last_name);
   if (first == nullptr) return {};
   auto out = metrics_of<api::metricsv1beta1::PodMetrics>(pod, *first, last);
-  for (const auto& [name, reading] : after) {
+  for (const auto& [name, sample] : after) {
     const UsageSample* previous = find(before, name);
-    const auto usage = previous == nullptr ? std::nullopt : usage_between(*previous, reading);
+    const auto usage = previous == nullptr ? std::nullopt : usage_between(*previous, sample);
     if (!usage) return {};
     out.edit().containers().add().set_name(name).set_usage(api::MapView<Value>(*usage));
   }
@@ -79,12 +79,12 @@ Value pod_metrics(const api::Object& pod, const std::map<std::string, UsageSampl
 
 NodeSample NodeSample::parse(const Value& summary, WallTime at) {
   NodeSample out;
-  out.node = parse_reading(summary["node"], at);
+  out.node = parse_sample(summary["node"], at);
   for (const Value& pod : summary["pods"].items()) {
     const Value& ref = pod["podRef"];
     auto& containers = out.pods[ref["namespace"].as_string() + "/" + ref["name"].as_string()];
     for (const Value& c : pod["containers"].items()) {
-      containers[c["name"].as_string()] = parse_reading(c, at);
+      containers[c["name"].as_string()] = parse_sample(c, at);
     }
   }
   return out;
@@ -163,7 +163,7 @@ Task<std::vector<Value>> UsageCollector::list_node_metrics(std::string name) {
     if (!known.before || !known.latest) continue;
     const UsageSample& before = known.before->node;
     const UsageSample& after = known.latest->node;
-    if (before.memory_bytes == 0 || after.memory_bytes == 0) continue;  // the node does not know
+    if (before.memory_bytes == 0 || after.memory_bytes == 0) continue;  // not reported
     auto usage = usage_between(before, after);
     if (!usage) continue;
     auto metrics = metrics_of<api::metricsv1beta1::NodeMetrics>(*node, before, after);

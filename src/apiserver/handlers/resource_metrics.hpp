@@ -17,14 +17,14 @@ namespace skiff::apiserver {
 // One sample of CPU and memory usage.
 struct UsageSample {
   WallTime at{};
-  std::int64_t cpu_nanoseconds = 0;  // since it started
+  std::int64_t cpu_nanoseconds = 0;  // cumulative
   std::int64_t memory_bytes = 0;     // working set
 };
 
 // A kubelet's /stats/summary, sampled at `at`; its own timestamps have only second precision.
 struct NodeSample {
   UsageSample node;
-  // "namespace/pod" -> container -> reading.
+  // "namespace/pod" -> container -> sample.
   std::map<std::string, std::map<std::string, UsageSample>> pods;
   static NodeSample parse(const api::Value& summary, WallTime at);
 };
@@ -49,7 +49,7 @@ class UsageCollector {
     std::optional<NodeSample> before;
     std::optional<NodeSample> latest;
   };
-  // Two readings of each node, the later one fresh.
+  // Fetches samples until each reachable node has two, of which the later one is recent.
   Task<void> refresh(std::vector<std::string> names);
   Task<void> read(std::string name);
   bool is_fresh(const Node& node) const;

@@ -31,7 +31,7 @@ Result<bool> parse_dry_run(const http::Query& query, std::string_view kind) {
   return dry_run;
 }
 
-// Printable, as Go's unicode.IsPrint sees ASCII; beyond it everything counts as printable.
+// Matches Go's unicode.IsPrint for ASCII, and accepts all other bytes.
 bool printable(char c) { return static_cast<unsigned char>(c) >= 0x20 && c != 0x7f; }
 
 // The filter chain has passed the read barrier if the request needs it.
@@ -270,7 +270,7 @@ Task<Result<http::Response>> ResourceHandler::write(Context* c) {
 }
 
 Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
-  // A collection of one namespace can be deleted, not that of all.
+  // deletecollection is not supported across namespaces.
   if (c->resource->namespaced && c->info.ns.empty()) co_return method_not_allowed();
   SKIFF_CO_TRY(const ResponseFormat format, response_format(*c, env_.clock->wall()));
   registry::WriteContext context;

@@ -52,7 +52,7 @@ Task<void> Router::route(std::unique_ptr<Context> context, http::Exchange* excha
   }
   if (c.info.is_resource) {
     c.resource = registry_.catalog().find(c.info.group, c.info.version, c.info.resource);
-    // The path has to fit the scope: a namespace exactly where one belongs.
+    // A namespaced object needs a namespace in its path, and a cluster-scoped one must have none.
     const bool misplaced =
         c.resource &&
         (c.resource->namespaced ? c.info.ns.empty() && !c.info.name.empty() : !c.info.ns.empty());

@@ -17,7 +17,7 @@ using registry::WatchEvent;
 
 constexpr Duration kMaxWatchDuration = std::chrono::hours(24);
 // A watch batches events only while there is less than one per kBusyEventInterval.
-constexpr Duration kInitialDelay = std::chrono::milliseconds(1);
+constexpr Duration kInitialBatchDelay = std::chrono::milliseconds(1);
 constexpr Duration kBusyEventInterval = std::chrono::milliseconds(1);
 constexpr std::size_t kMinEventsForRate = 8;       // minimum sample for a rate estimate
 constexpr std::size_t kMaxPartBytes = 512 * 1024;  // of objects encoded in one loop iteration
@@ -38,7 +38,7 @@ std::string_view event_prefix(WatchEvent::Type type) {
   return {};
 }
 
-// The type alone, as protobuf's events have it.
+// Returns the name of the event type, such as "ADDED".
 std::string_view name_of(WatchEvent::Type type) {
   constexpr std::size_t kPrefixLength = sizeof(R"({"type":")") - 1;
   const std::string_view text = event_prefix(type).substr(kPrefixLength);
@@ -199,7 +199,7 @@ class WatchSession {
       batch_delay_ = Duration::zero();
       co_return;
     }
-    batch_delay_ = std::min(limit, std::max(kInitialDelay, 2 * batch_delay_));
+    batch_delay_ = std::min(limit, std::max(kInitialBatchDelay, 2 * batch_delay_));
     co_await clock_.sleep_for(batch_delay_ * (768 + jitter_) / 1024);
   }
 

@@ -1,5 +1,5 @@
-// Watches over HTTP: one JSON document a line, each made of the object's shared bytes between two
-// literals, so that an event costs its watchers a reference and a system call.
+// Streams watch events over HTTP or WebSocket. A JSON event shares the object's stored bytes, so it
+// is not copied for each watcher.
 #pragma once
 
 #include <unordered_set>

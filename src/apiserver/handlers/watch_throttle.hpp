@@ -37,7 +37,7 @@ class WatchThrottle {
   TimePoint slice_start_{};
   std::uint32_t slice_ = 1;
   std::uint32_t active_ = 0;             // watches that have sent in this slice
-  std::uint32_t previously_active_ = 0;  // in the previous window
+  std::uint32_t previously_active_ = 0;  // in the previous slice
 };
 
 }  // namespace skiff::apiserver

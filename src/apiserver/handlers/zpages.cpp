@@ -6,6 +6,7 @@
 #include "serializer/negotiation.hpp"
 #include "serializer/response_encoder.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::apiserver {
@@ -90,9 +91,10 @@ Result<http::Response> ZPages::respond(const http::Request& request) const {
                                          "\nThe layout of this page can change.\n\n" +
                                          zpage_lines(flagz ? fields["flags"] : fields));
   }
-  Value document = Value::object({{"kind", kind}});
-  document.set("apiVersion", "config.k8s.io/" + format.version);
-  document.set("metadata", Value::object({{"name", component_.name}}));
+  Value document;
+  const auto object = api::edit<api::metav1::PartialObjectMetadata>(document);
+  object.set_kind(kind).set_api_version("config.k8s.io/" + format.version);
+  object.metadata().set_name(component_.name);
   for (const api::Member& field : fields.members()) document.set(field.name, field.value);
   http::Buffers body;
   body.emplace_back(api::to_json(document));

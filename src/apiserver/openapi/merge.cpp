@@ -11,8 +11,8 @@ using Names = std::map<std::string, std::string, std::less<>>;  // old to new
 
 constexpr std::string_view kDefinitions = "#/definitions/";
 
-// Calls `visit` with every reference to a definition. Documents are as deep as the parser lets
-// through, so this does not recurse.
+// Calls `visit` with every reference to a definition. Documents may be deeply nested, so this does
+// not recurse.
 template <class Each>
 void for_each_reference(Value& root, Each&& visit) {
   std::vector<Value*> todo{&root};
@@ -55,7 +55,7 @@ void merge(Value& document, Value other) {
   }
   Value& theirs = other.member("definitions");
   Value& ours = document.member("definitions");
-  // From the paths down, each definition once.
+  // Collects the definitions that are reachable from the added paths.
   std::set<std::string> needed;
   std::vector<std::string> todo;
   const auto need = [&](const Value& reference) {

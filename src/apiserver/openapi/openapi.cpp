@@ -91,9 +91,9 @@ std::vector<api::ResourcePtr> OpenApi::resources_below(std::string_view path) {
 }
 
 const std::string& OpenApi::digest() {
-  const std::uint64_t now = catalog_.generation() + aggregator_.generation() + remote_.generation();
-  if (generation_ == now) return digest_;
-  generation_ = now;
+  const std::uint64_t input_generation = catalog_.generation() + aggregator_.generation() + remote_.generation();
+  if (generation_ == input_generation) return digest_;
+  generation_ = input_generation;
   std::string all = version_;
   for (const api::Type* type : api::types()) {
     all += type->name;

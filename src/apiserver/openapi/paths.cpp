@@ -27,7 +27,7 @@ constexpr Operation kSubresourceOperations[] = {{"get", "get", api::kGet},
                                                 {"put", "put", api::kUpdate},
                                                 {"patch", "patch", api::kPatch}};
 
-// Subresources that join the client to a pod, a node or a service.
+// Subresources that connect the client to a pod, a node or a service.
 constexpr Operation kConnect[] = {{"get", "connect", api::kGet},
                                   {"post", "connect", api::kCreate},
                                   {"put", "connect", api::kUpdate},
@@ -87,7 +87,7 @@ constexpr Parameter kProxyParameters[] = {
     {"path", "string", "URL path to request from the target."}};
 
 // Returns the parameters common to all methods of a path.
-std::span<const Parameter> path_parameters(std::string_view sub) {
+std::span<const Parameter> common_query_parameters(std::string_view sub) {
   if (sub == "log") return kLogParameters;
   if (sub == "exec") return kExecParameters;
   if (sub == "attach") return std::span<const Parameter>(kExecParameters).subspan(1);
@@ -230,7 +230,7 @@ std::string capitalized(std::string_view text) {
   return out;
 }
 
-// "rbac.authorization.k8s.io" is known as rbacAuthorization.
+// Returns "rbac.authorization" for "rbac.authorization.k8s.io".
 std::string operation_group(std::string_view group) {
   if (group.empty()) return "core";
   const auto suffix = group.find(".k8s.io");
@@ -298,7 +298,7 @@ Value path_item(Dialect dialect, const api::Resource& r, std::span<const Operati
     parameters.push_back(
         parameter(dialect, "namespace", "path", "string", "namespace of the object"));
   }
-  for (const Parameter& p : path_parameters(sub ? sub->name : "")) {
+  for (const Parameter& p : common_query_parameters(sub ? sub->name : "")) {
     parameters.push_back(parameter(dialect, p.name, "query", p.type, p.description));
   }
   out.set("parameters", std::move(parameters));

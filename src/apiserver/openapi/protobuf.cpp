@@ -29,8 +29,8 @@ struct Row {
   std::uint32_t number;
   Form form = Form::text;
   const Message* message = nullptr;
-  std::uint32_t wrapper_field = 0;  // the value sits in a message of its own, in this field
-  std::uint32_t value = 0;          // of named: the same for each member
+  std::uint32_t wrapper_field = 0;  // if not 0, the field of a wrapper message
+  std::uint32_t member_wrapper_field = 0;  // the same for each member of Form::named
 };
 
 struct Message {
@@ -144,8 +144,8 @@ class DocumentWriter {
         out_.message(number, [&] {
           out_.bytes(1, m.name);
           out_.message(2, [&] {
-            if (row.value == 0) return message(*row.message, m.value);
-            out_.message(row.value, [&] { message(*row.message, m.value); });
+            if (row.member_wrapper_field == 0) return message(*row.message, m.value);
+            out_.message(row.member_wrapper_field, [&] { message(*row.message, m.value); });
           });
         });
       }

@@ -5,7 +5,7 @@
 namespace skiff::apiserver {
 namespace {
 
-// Longer pages go to the client as they are.
+// Larger responses are streamed, and their links are not rewritten.
 constexpr std::size_t kMaxBufferedBytes = 4 * 1024 * 1024;
 
 Error unreachable(const Error& reason) {

@@ -20,9 +20,9 @@ bool is_connect_subresource(std::string_view subresource);
 Result<std::string> choose_container(api::corev1::Pod pod, std::string_view requested);
 
 // Returns the node's InternalIP, ExternalIP or Hostname, in this order; IPv6 in brackets.
-// unavailable when it has none yet.
+// Fails with unavailable if it has none yet.
 Result<std::string> node_address(api::corev1::Node node);
-// The port of its kubelet.
+// Returns the port of the node's kubelet, or the default port if it has reported none.
 std::int64_t kubelet_port(api::corev1::Node node);
 
 class KubeletClient {

@@ -232,7 +232,7 @@ Task<Result<void>> ProxyHandler::serve(std::unique_ptr<Context>* context,
                     "error trying to reach service: " + response.error().message};
   }
   if ((*response)->status() == 101) {
-    co_return co_await join_upgrade(env_.clock, context, std::move(*response), exchange);
+    co_return co_await relay_upgrade(env_.clock, context, std::move(*response), exchange);
   }
   http::Response head = make_header(**response);
   co_return co_await send_response(response->get(), std::move(head), std::move(location), exchange);

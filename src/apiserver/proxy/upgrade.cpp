@@ -16,7 +16,7 @@ http::Headers upgrade_headers(const http::Headers& given) {
   return out;
 }
 
-Task<Result<void>> join_upgrade(Clock* clock, std::unique_ptr<Context>* context,
+Task<Result<void>> relay_upgrade(Clock* clock, std::unique_ptr<Context>* context,
                                 std::unique_ptr<http::ResponseStream> response,
                                 http::Exchange* exchange) {
   // The connection to the backend, and one read in each direction.

@@ -9,7 +9,7 @@ namespace skiff::apiserver {
 http::Headers upgrade_headers(const http::Headers& given);
 
 // Passes the backend's 101 `response` on, frees `context` and relays until the connections end.
-Task<Result<void>> join_upgrade(Clock* clock, std::unique_ptr<Context>* context,
+Task<Result<void>> relay_upgrade(Clock* clock, std::unique_ptr<Context>* context,
                                 std::unique_ptr<http::ResponseStream> response,
                                 http::Exchange* exchange);
 

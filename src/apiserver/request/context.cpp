@@ -3,6 +3,7 @@
 #include <set>
 
 #include "skiff/api/codec.hpp"
+#include "skiff/api/views/meta.hpp"
 #include "skiff/base/log.hpp"
 
 namespace skiff::apiserver {
@@ -19,7 +20,7 @@ std::string warning_header(std::string_view text) {
   return out;
 }
 
-// Each once. Beyond 4 KB in all they are cut to 256 bytes each, and the last ones left out.
+// Drops duplicates. If the total exceeds 4 KB, truncates each to 256 bytes and omits the last ones.
 void add_warnings(const std::vector<std::string>& warnings, http::Headers& headers) {
   constexpr std::size_t kMaxTotalBytes = 4096, kMaxBytesEach = 256;
   std::size_t total = 0, written = 0;
@@ -35,7 +36,7 @@ void add_warnings(const std::vector<std::string>& warnings, http::Headers& heade
 }
 
 // Logs the response with its audit ID: internal errors as warnings, all others at debug level.
-void record_response(const Context& c, const http::Response& response) {
+void log_response(const Context& c, const http::Response& response) {
   constexpr int kInternalError = 500;
   // A response that has no body yet is being proxied. Every agent polls the health endpoints.
   const bool failed =
@@ -46,7 +47,7 @@ void record_response(const Context& c, const http::Response& response) {
   constexpr std::size_t kMax = 1000;
   std::string reason = failed ? http::join(response.body) : "";
   const auto status = api::parse_json(reason);
-  reason = status ? (*status)["message"].as_string() : reason.substr(0, kMax);
+  reason = status ? api::metav1::Status(*status).message() : reason.substr(0, kMax);
   log::write(level, "apiserver", failed ? "request failed" : "request completed",
              {{"request", c.audit_id},
               {"user", c.user ? c.user->name : ""},
@@ -101,7 +102,7 @@ void finish_response(Context& c, http::Response& response) {
     c.warnings.emplace_back("this response may be stale: the server has no quorum");
   }
   add_warnings(c.warnings, response.headers);
-  record_response(c, response);
+  log_response(c, response);
 }
 
 Task<void> reject(std::unique_ptr<Context> c, http::Exchange* exchange, Error reason) {

@@ -9,7 +9,7 @@ const std::vector<std::string> kRequestLabels = {"verb",     "group",       "ver
                                                  "resource", "subresource", "scope"};
 
 // Uses upstream's verb labels, so that existing dashboards and alerts work.
-std::string measured_verb(const std::string& verb) {
+std::string verb_label(const std::string& verb) {
   if (verb == "create") return "POST";
   if (verb == "update") return "PUT";
   std::string out = verb;
@@ -68,7 +68,7 @@ RequestMetrics::Series& RequestMetrics::series_of(const Context& c, bool with_re
   if (with_resource && series_.size() >= kMaxSeries) return series_of(c, false);
   Series& series = series_[key_];
   series.labels.assign(labels.begin(), labels.end());
-  series.labels[0] = measured_verb(series.labels[0]);
+  series.labels[0] = verb_label(series.labels[0]);
   series.durations = &env_.metrics->histogram(
       "apiserver_request_duration_seconds", "Request latency in seconds, excluding watches.",
       {0.0005, 0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10},
@@ -83,7 +83,7 @@ RequestMetrics::Series& RequestMetrics::series_of(const Context& c, bool with_re
 void RequestMetrics::record(const Context& c, int status, TimePoint begin) {
   if (!env_.metrics) return;
   const double seconds = std::chrono::duration<double>(env_.clock->now() - begin).count();
-  // Only names that the server has become labels.
+  // Only served resources are used as label values.
   const std::string& subresource = c.info.subresource;
   const bool known = c.resource && (subresource.empty() || c.resource->subresource(subresource));
   Series& series = series_of(c, known);

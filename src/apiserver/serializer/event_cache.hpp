@@ -13,18 +13,18 @@ namespace skiff::apiserver {
 
 class EventCache {
  public:
-  // The event about `item`, from memory or from `make()`, which returns its bytes.
+  // Returns the cached event for `item`, or else calls `make()` to encode it.
   template <class Make>
   http::Buffer get(const registry::ItemPtr& item, registry::WatchEvent::Type type, Make make) {
     Slot& slot = slots_[std::hash<const void*>()(item.get()) / 64 % slots_.size()];
     if (slot.type == type && slot.item.lock() == item) return slot.event;
     http::Buffer event(make());
-    if (event.size() <= kMax) slot = {item, type, event};
+    if (event.size() <= kMaxEventBytes) slot = {item, type, event};
     return event;
   }
 
  private:
-  static constexpr std::size_t kMax = 16U << 10U;  // bytes: at most 4 MB together
+  static constexpr std::size_t kMaxEventBytes = 16U << 10U;  // at most 4 MB in all slots
   struct Slot {
     std::weak_ptr<const store::Item> item;
     registry::WatchEvent::Type type = registry::WatchEvent::Type::added;

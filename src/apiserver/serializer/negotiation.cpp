@@ -10,7 +10,7 @@ constexpr std::string_view kProtobuf = "application/vnd.kubernetes.protobuf";
 constexpr std::string_view kAccepted =
     "only the following media types are accepted: application/json, application/yaml";
 
-// The part before `separator`, which is taken off `rest` with it.
+// Removes the text up to and including `separator` from `rest`, and returns that part trimmed.
 std::string_view next_part(std::string_view& rest, char separator) {
   return trim(next_token(rest, separator));
 }

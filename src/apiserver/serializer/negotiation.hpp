@@ -21,7 +21,7 @@ struct Form {
   std::string_view content_type() const noexcept;
 };
 
-// One entry of an Accept header: type/subtype and parameters, in lower case.
+// One entry of an Accept header. The type/subtype and the parameter names are in lower case.
 struct MediaRange {
   std::string type;
   std::vector<std::pair<std::string, std::string>> parameters;

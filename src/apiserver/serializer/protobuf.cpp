@@ -2,6 +2,7 @@
 
 #include <cmath>
 
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/api/object.hpp"
 #include "skiff/base/clock.hpp"
 #include "skiff/base/protobuf_reader.hpp"
@@ -49,7 +50,7 @@ Result<Value> timestamp(std::string_view message, bool micro) {
   return Value(micro ? format_micro_time(at) : format_time(at));
 }
 
-// Protobuf must not let in strings that JSON could not hold.
+// Rejects strings that JSON cannot represent.
 Result<Value> text_value(std::string_view text) {
   if (!api::is_utf8(text)) return malformed("a string is not UTF-8");
   return Value(text);
@@ -97,7 +98,7 @@ Wire wire_of(Kind kind) {
   }
 }
 
-// Which messages of an embedding struct one is in, outermost first.
+// The field numbers of the enclosing embedded structs, outermost first.
 using Path = std::array<std::uint8_t, 2>;
 
 Result<void> read_fields(const Type& type, std::string_view bytes, Path path, int level,
@@ -324,8 +325,7 @@ Result<Value> parse_body(std::string_view bytes) {
                                         std::string(version.bytes) + "\""};
   }
   SKIFF_TRY(Value doc, parse_message(*type, raw.bytes));
-  doc.set("kind", kind.bytes);
-  doc.set("apiVersion", version.bytes);
+  api::edit<api::metav1::TypeMeta>(doc).set_kind(kind.bytes).set_api_version(version.bytes);
   return doc;
 }
 

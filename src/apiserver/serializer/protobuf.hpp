@@ -13,17 +13,17 @@
 
 namespace skiff::apiserver::protobuf {
 
-// One message of `type`.
+// Decodes one message of `type`.
 Result<api::Value> parse_message(const api::Type& type, std::string_view bytes);
 
-// One message of `type`, of a decoded document.
+// Encodes a decoded document as one message of `type`.
 std::string write_message(const api::Type& type, const api::Value& doc);
-// A whole body of one object.
+// Encodes an object with the magic number and the envelope.
 std::string write_body(const api::Type& type, const api::Value& doc);
-// A whole body of a list whose items are messages.
+// The same for a list, whose `items` are results of write_message().
 std::string write_list(std::string_view api_version, std::string_view kind,
                        const api::Value& metadata, const std::vector<std::string>& items);
-// One event of a watch stream: "ADDED" and the body of the object, with the length before them.
+// Encodes a length-prefixed watch event. `body` is a result of write_body().
 std::string write_event(std::string_view type, std::string_view body);
 
 // The type of a kind, also of those that only subresources use; null for kinds without protobuf.

@@ -4,6 +4,7 @@
 
 #include "serializer/protobuf.hpp"
 #include "serializer/protobuf_writer.hpp"
+#include "skiff/api/views/meta.hpp"
 #include "skiff/base/clock.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
@@ -154,8 +155,8 @@ std::string body_head(std::string_view api_version, std::string_view kind, std::
 
 std::string write_body(const Type& type, const Value& doc) {
   const std::string message = write_message(type, doc);
-  return body_head(doc["apiVersion"].as_string(), doc["kind"].as_string(), message.size()) +
-         message;
+  const api::metav1::TypeMeta meta(doc);
+  return body_head(meta.api_version(), meta.kind(), message.size()) + message;
 }
 
 std::string write_list(std::string_view api_version, std::string_view kind, const Value& metadata,

@@ -3,6 +3,7 @@
 #include "printers/printers.hpp"
 #include "serializer/protobuf.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/base/step_limit.hpp"
 #include "skiff/registry/scan.hpp"
@@ -18,10 +19,12 @@ using registry::ItemPtr;
 void charge_output(std::size_t bytes) { StepLimit::charge(2 * bytes); }
 
 std::string list_metadata(const registry::Listing& listing) {
-  Value metadata = Value::object({{"resourceVersion", std::to_string(listing.revision)}});
-  if (!listing.continue_token.empty()) metadata.set("continue", listing.continue_token);
-  if (listing.remaining) metadata.set("remainingItemCount", *listing.remaining);
-  return api::to_json(metadata);
+  api::Document<api::metav1::ListMeta> metadata;
+  metadata.edit()
+      .set_resource_version(std::to_string(listing.revision))
+      .set_continue(api::omit_empty(listing.continue_token))
+      .set_remaining_item_count(listing.remaining);
+  return api::to_json(metadata.json());
 }
 
 std::string list_prefix(std::string_view kind, std::string_view api_version,
@@ -66,10 +69,10 @@ void append_columns(std::string& out, const api::Resource& resource) {
   for (const api::Column& c : columns_of(resource)) {
     if (!first) out += ',';
     first = false;
-    Value column = Value::object({{"name", c.name}, {"type", c.type}, {"format", c.format}});
-    column.set("description", c.description);
-    column.set("priority", c.priority);
-    api::append_json(out, column);
+    api::Document<api::metav1::TableColumnDefinition> column;
+    column.edit().set_name(c.name).set_type(c.type).set_format(c.format);
+    column.edit().set_description(c.description).set_priority(c.priority);
+    api::append_json(out, column.json());
   }
   out += "],";
 }
@@ -116,8 +119,9 @@ std::string table(const ResponseFormat& format, std::string_view metadata,
 
 std::string object_table(const ResponseFormat& format, const ItemPtr& item, bool with_columns) {
   const std::string revision = scan::text(scan::find(item->value, {"metadata", "resourceVersion"}));
-  const std::string metadata = api::to_json(Value::object({{"resourceVersion", revision}}));
-  return table(format, metadata, {item}, with_columns);
+  api::Document<api::metav1::ListMeta> metadata;
+  metadata.edit().set_resource_version(revision);
+  return table(format, api::to_json(metadata.json()), {item}, with_columns);
 }
 
 http::Buffers owned_buffers(std::string text) {
@@ -138,7 +142,7 @@ http::Buffers with_newline(http::Buffers body) {
   return body;
 }
 
-std::string_view without_kind(std::string_view object, std::string_view type_prefix) {
+std::string_view without_type_meta(std::string_view object, std::string_view type_prefix) {
   return object.starts_with(type_prefix) ? object.substr(type_prefix.size()) : object.substr(1);
 }
 
@@ -151,8 +155,6 @@ Error wrong_shape() {
 
 }  // namespace
 
-std::string_view content_type(const Form& form) noexcept { return form.content_type(); }
-
 http::Buffers encode_as(const Form& form, http::Buffers json) {
   if (form.encoding == Encoding::json && !form.pretty) return json;
   charge_output(2 * http::total_size(json));  // the input and the output
@@ -160,8 +162,8 @@ http::Buffers encode_as(const Form& form, http::Buffers json) {
   if (!parsed) return json;
   if (form.encoding == Encoding::yaml) return owned_buffers(api::to_yaml(*parsed));
   if (form.encoding == Encoding::protobuf) {
-    const api::Type* type =
-        protobuf::type_of((*parsed)["apiVersion"].as_string(), (*parsed)["kind"].as_string());
+    const api::metav1::TypeMeta meta(*parsed);
+    const api::Type* type = protobuf::type_of(meta.api_version(), meta.kind());
     return type ? owned_buffers(protobuf::write_body(*type, *parsed)) : http::Buffers();
   }
   return owned_buffers(api::to_json(*parsed, 2) + "\n");
@@ -233,7 +235,7 @@ Result<http::Buffers> encode_body(const ResponseFormat& format, const registry::
   const std::string type_prefix = type_meta_prefix(*format.resource);
   for (std::size_t i = 0; i < listing.items.size(); ++i) {
     out.push_back(http::Buffer::literal(i == 0 ? "{" : ",{"));
-    out.emplace_back(listing.items[i], without_kind(listing.items[i]->value, type_prefix));
+    out.emplace_back(listing.items[i], without_type_meta(listing.items[i]->value, type_prefix));
   }
   out.push_back(http::Buffer::literal("]}\n"));
   return encode_as(format.form, std::move(out));

@@ -21,15 +21,14 @@ struct ResponseFormat {
 Result<http::Buffers> encode_body(const ResponseFormat& format, const registry::ItemPtr& item);
 Result<http::Buffers> encode_body(const ResponseFormat& format, const registry::Listing& listing);
 
-// One watched object; `with_columns`: a Table names its columns (once per stream is enough).
+// Encodes the object of a watch event. A Table has column definitions only if `with_columns`.
 http::Buffers encode_watch_event(const ResponseFormat& format, const registry::WatchEvent& event,
                                  bool with_columns);
 
-// JSON bytes as they are, or as YAML, or indented.
+// Converts JSON to YAML, protobuf or indented JSON if `form` requires it.
 http::Buffers encode_as(const Form& form, http::Buffers json);
-std::string_view content_type(const Form& form) noexcept;
 
-// `include` of ?includeObject=; bad_request for an unknown value.
+// Parses ?includeObject=. Fails with bad_request for an unknown value.
 Result<IncludeObject> parse_include(std::string_view text);
 
 }  // namespace skiff::apiserver

@@ -1,4 +1,4 @@
-// Several servers answer as one, although their copies lag or they have no quorum.
+// Several servers must behave like a single one, even if their copies lag or they have no quorum.
 #include <catch2/catch_test_macros.hpp>
 #include <catch2/generators/catch_generators.hpp>
 #include <catch2/generators/catch_generators_range.hpp>
@@ -526,7 +526,7 @@ Task<void> create_service(client::Client* client, std::optional<Code>* error) {
   if (!created) *error = created.error().code;
 }
 
-TEST_CASE("a write that is cancelled or deposed leaves nothing reserved") {
+TEST_CASE("a write that is cancelled or loses leadership leaves nothing reserved") {
   Replicas r;
   send_to_leader(r, "POST", kQuotas, named("q", R"("spec":{"hard":{"services.nodeports":"1"}})"));
   r.replicate();

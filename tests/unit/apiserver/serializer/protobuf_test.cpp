@@ -73,7 +73,7 @@ TEST_CASE("a deployment from protobuf: numbers, quantities, int-or-strings, time
   CHECK(c["resources"]["limits"]["cpu"].as_string() == "100m");
 }
 
-TEST_CASE("embedded structs sit in messages of their own") {
+TEST_CASE("embedded structs are nested messages") {
   // A volume's source: {"name":"v","emptyDir":{}} is field 2 holding field 2.
   const std::string volume = bytes(1, "v") + bytes(2, bytes(2, ""));
   const std::string spec = bytes(1, volume);
