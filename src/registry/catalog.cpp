@@ -54,7 +54,7 @@ void Catalog::reload() {
 void Catalog::refresh() {
   if (!changes_) return reload();
   const auto events = changes_->poll();
-  if (!events) return reload();  // too many at once
+  if (!events) return reload();  // the watch has expired
   for (const store::Event& e : *events) apply(*e.item, e.type == store::Event::Type::erase);
 }
 

@@ -115,7 +115,7 @@ void spawn_restarting(Core* core, TaskGroup* group, const char* name, Task<void>
 
 Task<void> expire_events(Core* core) { return core->expiry.run(&core->store); }
 
-Task<Result<void>> start_replication_and_bootstrap(Core* core, TaskGroup* group) {
+Task<Result<void>> start_shared_tasks_and_bootstrap(Core* core, TaskGroup* group) {
   if (core->options.shared) {
     spawn_restarting(core, group, "registry: services", watch_services);
     spawn_restarting(core, group, "registry: allocations", repair_allocations);
@@ -145,7 +145,7 @@ Task<Result<void>> Registry::start(TaskGroup& group) {
   adopt_ranges(*s.core);
   adopt_services(*s.core);
   schedule_event_expiry(*s.core);
-  SKIFF_CO_CHECK(co_await start_replication_and_bootstrap(s.core.get(), &group));
+  SKIFF_CO_CHECK(co_await start_shared_tasks_and_bootstrap(s.core.get(), &group));
   spawn_restarting(s.core.get(), &group, "registry: service ranges", watch_ranges);
   spawn_restarting(s.core.get(), &group, "registry: addresses", watch_addresses);
   spawn_restarting(s.core.get(), &group, "event expiry", expire_events);

@@ -48,7 +48,7 @@ class ReinvocationState {
   }
   void record_change() { ++changes_; }
   void request_reinvocation(const std::string& hook) { changes_seen_[hook] = changes_; }
-  // False: there is no further round.
+  // Advances to the next round. Returns false if there is none.
   bool next() { return ++round_ == 1 && changes_ > 0; }
 
  private:

@@ -1,5 +1,5 @@
 // What a feature can add to the registry besides admission plugins: rules of the default roles, and
-// built-in objects that give way to those of a manifest.
+// built-in objects that a manifest may replace.
 #pragma once
 
 #include <functional>

@@ -1,4 +1,4 @@
-// Looks things up in JSON bytes without parsing them and without allocating. Only for documents the
+// Looks up fields in JSON bytes without parsing them and without allocating. Only for documents the
 // registry encoded itself: no white space between tokens. Malformed input gives unspecified tokens,
 // but is never read out of bounds.
 #pragma once
@@ -14,15 +14,15 @@ namespace skiff::registry::scan {
 std::string_view find(std::string_view json, std::span<const std::string_view> path);
 std::string_view find(std::string_view json, std::initializer_list<std::string_view> path);
 
-// Calls `each(raw_name, raw_value)` for the members of a raw object until it returns false. The
+// Calls `visit(raw_name, raw_value)` for the members of a raw object until it returns false. The
 // name is a string token, for text() or equals(). True if the end of the object was reached.
 template <class F>
 bool members(std::string_view object, F&& visit);
-// Calls `each(raw_value)` for the elements of a raw array until it returns false.
+// Calls `visit(raw_value)` for the elements of a raw array until it returns false.
 template <class F>
 void elements(std::string_view array, F&& visit);
 
-// The text of a raw token: strings unescaped, other scalars as they stand, "" for null and absent.
+// The text of a raw token: strings unescaped, other scalars verbatim, "" for null and absent.
 std::string text(std::string_view raw);
 // Whether the raw token is the string `expected`, without building it unless it has escapes.
 bool equals(std::string_view raw, std::string_view expected);

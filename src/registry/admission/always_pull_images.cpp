@@ -29,7 +29,7 @@ bool adds_images(const Value& pod, const Value* old) {
 
 }  // namespace
 
-void pull_always(Value& pod, const Value* old) {
+void force_pull_policy_always(Value& pod, const Value* old) {
   if (!adds_images(pod, old)) return;
   constexpr auto kAlways = corev1::PullPolicy::kAlways;
   const auto spec = api::edit<corev1::Pod>(pod).spec();

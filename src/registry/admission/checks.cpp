@@ -27,7 +27,7 @@ Error reject(const Call& call, const Value& doc, std::string_view reason) {
 }
 
 // externalIPs let anyone who can create a Service intercept traffic (CVE-2020-8554).
-Result<void> external_ips(const Call& call, const Value& doc, const Value* old) {
+Result<void> deny_new_external_ips(const Call& call, const Value& doc, const Value* old) {
   const auto known = api::view_or_null<corev1::Service>(old).spec().external_ips();
   for (const std::string& ip : corev1::Service(doc).spec().external_ips()) {
     if (known.contains(ip)) continue;
@@ -36,7 +36,7 @@ Result<void> external_ips(const Call& call, const Value& doc, const Value* old) 
   return {};
 }
 
-Result<void> pvc_resize(const Call& call, const Value& doc, const Value& old) {
+Result<void> check_claim_expandable(const Call& call, const Value& doc, const Value& old) {
   const auto size = [](const Value& claim) {
     return amount(
         api::amounts_of(corev1::PersistentVolumeClaim(claim).spec().resources().requests().json()),
@@ -67,7 +67,7 @@ Error reject_resize(const Call& call, const Value& pod, const std::string& reaso
 }
 
 // Rejects a resize that can never fit the node, instead of leaving it Infeasible.
-Result<void> pod_resize(const Call& call, const Value& pod, const Value& old) {
+Result<void> check_resize_fits_node(const Call& call, const Value& pod, const Value& old) {
   const std::string& name = corev1::Pod(pod).spec().node_name();
   if (name.empty() || api::object_meta(pod).generation() == api::object_meta(old).generation())
     return {};
@@ -116,17 +116,17 @@ Result<void> check_resized_limits(Call& call, const AdmissionRequest& request) {
 
 Result<void> check_pod_resize(Call& call, const AdmissionRequest& request) {
   if (!request.object || !request.old || call.target.subresource != "resize") return {};
-  return pod_resize(call, *request.object, *request.old);
+  return check_resize_fits_node(call, *request.object, *request.old);
 }
 
 Result<void> check_claim_resize(Call& call, const AdmissionRequest& request) {
   if (!request.object || !request.old || !call.target.subresource.empty()) return {};
-  return pvc_resize(call, *request.object, *request.old);
+  return check_claim_expandable(call, *request.object, *request.old);
 }
 
 Result<void> check_external_ips(Call& call, const AdmissionRequest& request) {
   if (!request.object || !call.target.subresource.empty()) return {};
-  return external_ips(call, *request.object, request.old);
+  return deny_new_external_ips(call, *request.object, request.old);
 }
 
 }  // namespace skiff::registry::admission

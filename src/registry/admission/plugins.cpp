@@ -70,7 +70,7 @@ Result<void> validate_tolerations(Call& call, const AdmissionRequest& request) {
 }
 
 Result<void> set_pull_policies(Call&, Value& pod, const Value* old) {
-  pull_always(pod, old);
+  force_pull_policy_always(pod, old);
   return {};
 }
 

@@ -19,7 +19,7 @@ using rules::Level;
 using rules::Policies;
 using rules::Policy;
 
-constexpr std::string_view kLabels = "pod-security.kubernetes.io/";
+constexpr std::string_view kPodSecurityPrefix = "pod-security.kubernetes.io/";
 
 // Returns the pod template of a workload, or null for kinds without one.
 const Value* template_of(const api::Resource& resource, const Value& doc) {
@@ -60,7 +60,7 @@ Result<void> check(const Call& call, const Policies& policies, const Value& pod,
   const auto metadata = api::object_meta(pod);
   const auto spec = corev1::Pod(pod).spec();
   if (call.context.audit) {
-    const std::string prefix(kLabels);
+    const std::string prefix(kPodSecurityPrefix);
     if (enforces)
       call.context.annotate(prefix + "enforce-policy", rules::to_string(policies.enforce));
     const auto found = rules::violations(policies.audit, metadata, spec);
@@ -168,7 +168,7 @@ Result<void> check_pod_security(Call& call, const AdmissionRequest& request) {
   const ItemPtr ns = call.core.find_for(call.context, "namespaces", "", request.target->ns);
   const Policies& defaults = call.core.options.admission->pod_security;
   // Fast path: most namespaces have no Pod Security labels, so avoid parsing them.
-  if (!ns || (ns->value.find(kLabels) == std::string::npos && is_privileged_policy(defaults)))
+  if (!ns || (ns->value.find(kPodSecurityPrefix) == std::string::npos && is_privileged_policy(defaults)))
     return {};
   const Value& subject = pod ? *request.object : *pod_template;
   if (is_exempt(call, subject)) return {};

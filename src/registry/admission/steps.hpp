@@ -24,7 +24,7 @@ void tolerate_extended_resources(Value& pod);
 // Copies the node's zone and region to the labels of a Pod or Binding.
 void copy_topology(const Core& core, std::string_view node, Value& doc);
 // `old` is null for a new pod.
-void pull_always(Value& pod, const Value* old);
+void force_pull_policy_always(Value& pod, const Value* old);
 Result<void> check_pull_policies(const Call& call, const Value& pod, const Value* old);
 // Rejects Secrets that the pod's ServiceAccount does not list. For a running pod, checks only its
 // new containers.
@@ -37,7 +37,7 @@ Result<void> check_external_ips(Call& call, const AdmissionRequest& request);
 // labels. Rejects or warns, on the final document.
 Result<void> check_pod_security(Call& call, const AdmissionRequest& request);
 Result<void> default_and_check_limits(Call& call, Value& doc);
-Result<void> check_limit_ranges(Call& call, const Value& doc);  // without giving defaults
+Result<void> check_limit_ranges(Call& call, const Value& doc);  // applies no defaults
 // Fail unless the namespace of the new object `name` exists, or exists and is not terminating.
 Result<void> require_namespace(Call& call, std::string_view name);
 Result<void> require_active_namespace(Call& call, std::string_view name);

@@ -90,7 +90,7 @@ Value service_cidr(const Core& core) {
   return std::move(doc).release();
 }
 
-// Pods cannot be sent to a loopback address: validation refuses such endpoints.
+// Validation rejects endpoints with a loopback address.
 bool is_valid_endpoint(const std::string& address) {
   return !address.empty() && !address.starts_with("127.") && address != "::1";
 }

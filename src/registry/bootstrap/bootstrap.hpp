@@ -15,8 +15,8 @@ Task<void> ensure_kubernetes_service(Core* core);
 
 // The RBAC defaults as documents (roles, then bindings).
 std::vector<Value> default_roles(const Extensions& extensions);
-// Adds to an existing role or binding what the default has beyond it, unless its annotation forbids
-// that ("Auto-reconciliation"); returns whether anything was added.
+// Adds missing default rules or subjects to an existing role or binding, unless its annotation
+// forbids that ("Auto-reconciliation"); returns whether anything was added.
 bool reconcile_role(const Value& wanted, Value& doc);
 
 // Returns the built-in groups' APIServices that are missing, or that are managed by skiff and out

@@ -384,7 +384,7 @@ system:controller:token-cleaner in kube-system
   create,patch,update core,events.k8s.io events
 )";
 
-// What upstream has added in later releases. A cluster keeps these roles after it has moved down.
+// What upstream has added in later releases. A cluster keeps these roles after a downgrade.
 struct ReleaseRoles {
   api::Release since;
   std::string_view table;

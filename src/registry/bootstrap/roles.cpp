@@ -23,7 +23,7 @@ constexpr std::string_view kController = "system:controller:";
 // The ClusterRoles whose rules a controller aggregates from others.
 struct Aggregate {
   std::string_view role;
-  std::string_view into;  // a role that takes these rules in turn
+  std::string_view into;  // the role that aggregates this one
 };
 
 constexpr Aggregate kAggregates[] = {{"view", "edit"}, {"edit", "admin"}, {"admin", ""}};
@@ -39,10 +39,10 @@ struct Binding {
 
 constexpr std::string_view kReader = "extension-apiserver-authentication-reader";
 constexpr std::string_view kReaderBinding = "system::extension-apiserver-authentication-reader";
-constexpr std::string_view kManagerLock = "system::leader-locking-kube-controller-manager";
-constexpr std::string_view kSchedulerLock = "system::leader-locking-kube-scheduler";
+constexpr std::string_view kManagerLockingRole = "system::leader-locking-kube-controller-manager";
+constexpr std::string_view kSchedulerLockingRole = "system::leader-locking-kube-scheduler";
 
-// Those of controllers are not listed: a controller's account has the role of its name.
+// Controllers are not listed: each controller role is bound to the ServiceAccount of the same name.
 constexpr Binding kBindings[] = {
     {"cluster-admin", "Group", "system:masters"},
     {"system:discovery", "Group", "system:authenticated"},
@@ -63,10 +63,10 @@ constexpr Binding kBindings[] = {
     {"system:cluster-info-viewer", "Group", "system:authenticated", "kube-public"},
     {kReader, "User", "system:kube-controller-manager", "kube-system", kReaderBinding},
     {kReader, "User", "system:kube-scheduler", "kube-system", kReaderBinding},
-    {kManagerLock, "User", "system:kube-controller-manager", "kube-system"},
-    {kManagerLock, "ServiceAccount", "kube-controller-manager", "kube-system"},
-    {kSchedulerLock, "User", "system:kube-scheduler", "kube-system"},
-    {kSchedulerLock, "ServiceAccount", "kube-scheduler", "kube-system"},
+    {kManagerLockingRole, "User", "system:kube-controller-manager", "kube-system"},
+    {kManagerLockingRole, "ServiceAccount", "kube-controller-manager", "kube-system"},
+    {kSchedulerLockingRole, "User", "system:kube-scheduler", "kube-system"},
+    {kSchedulerLockingRole, "ServiceAccount", "kube-scheduler", "kube-system"},
 };
 
 std::vector<std::string> rule_values(std::string_view list) {
@@ -116,7 +116,7 @@ std::string aggregate_label(std::string_view role) {
 // Roles by "NAMESPACE/NAME".
 using Roles = std::map<std::string, Value>;
 
-Value& role_in(Roles& roles, std::string_view name, std::string_view ns) {
+Value& find_or_add_role(Roles& roles, std::string_view name, std::string_view ns) {
   Value& role = roles[std::string(ns) + "/" + std::string(name)];
   if (!role.is_null()) return role;
   role = default_object(ns.empty() ? "ClusterRole" : "Role", name, ns);
@@ -139,7 +139,7 @@ void read_roles(std::string_view table, Roles& roles) {
     if (!indented) {
       const std::size_t in = line.find(kIn);
       const bool local = in != std::string_view::npos;
-      role = &role_in(roles, line.substr(0, in), local ? line.substr(in + kIn.size()) : "");
+      role = &find_or_add_role(roles, line.substr(0, in), local ? line.substr(in + kIn.size()) : "");
       continue;
     }
     rule += line;
@@ -150,7 +150,7 @@ void read_roles(std::string_view table, Roles& roles) {
 }
 
 void add_rules(const Extensions::Role& added, Roles& roles) {
-  const auto rules = api::edit<ClusterRole>(role_in(roles, added.name, "")).rules();
+  const auto rules = api::edit<ClusterRole>(find_or_add_role(roles, added.name, "")).rules();
   for (const RoleRule& rule : added.rules) {
     const auto out = rules.add();
     out.set_verbs(rule.verbs).set_api_groups(rule.api_groups).set_resources(rule.resources);

@@ -1,4 +1,4 @@
-// Deletes Events after a TTL of one hour. Each write records a deadline, and one timer, set to the
+// Deletes Events after Options::event_ttl. Each write records a deadline, and one timer, set to the
 // earliest, removes Events that were not updated since. Idle when there are no Events.
 #pragma once
 

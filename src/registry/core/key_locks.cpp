@@ -11,7 +11,7 @@ Task<KeyLocks::Guard> KeyLocks::lock(std::vector<std::string> keys) {
       const auto [at, inserted] = held_.try_emplace(key);
       if (inserted) break;
       if (!at->second) at->second = std::make_shared<Signal>(executor_);
-      const std::shared_ptr<Signal> freed = at->second;  // the entry may go before we wake
+      const std::shared_ptr<Signal> freed = at->second;  // unlock() erases the entry
       co_await freed->wait();
     }
     guard.keys_.push_back(std::move(key));

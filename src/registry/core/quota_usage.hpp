@@ -42,7 +42,7 @@ class QuotaUsage {
                        const QuotaCharges& in_flight);
 
  private:
-  // One quota, as far as one kind is concerned.
+  // The usage of one quota by one kind.
   struct Account {
     api::QuotaTally tally{api::Value()};
     // Usage reserved for writes that are not yet durable, by object key.
@@ -56,7 +56,7 @@ class QuotaUsage {
   struct KindUsage {
     api::GroupResource kind;
     store::Range range;
-    std::unique_ptr<store::Watch> watch;                   // null while no quota is about this kind
+    std::unique_ptr<store::Watch> watch;                   // null while no quota covers this kind
     std::map<std::string, Account, std::less<>> accounts;  // by the quota's name
   };
 

@@ -33,9 +33,9 @@ std::size_t address_bytes(IpFamily family) { return family == IpFamily::v4 ? 4 :
 
 // Offsets [0, band) are reserved for static assignment while higher ones are free.
 std::uint64_t static_band(std::uint64_t size, std::uint64_t lowest, std::uint64_t highest,
-                          std::uint64_t share) {
+                          std::uint64_t divisor) {
   if (size < lowest) return 0;
-  return std::min(std::max(size / share, lowest), highest);
+  return std::min(std::max(size / divisor, lowest), highest);
 }
 
 }  // namespace
@@ -87,7 +87,7 @@ Result<ServiceAllocator> ServiceAllocator::make(Random& random, std::string_view
     if (out.pool(pool.family)) {
       return Error{Code::invalid, "two service CIDRs of the same address family"};
     }
-    out.order_.push_back(pool.family);
+    out.families_.push_back(pool.family);
     out.pools_.push_back(std::move(pool));
     if (comma == std::string_view::npos) break;
     cidrs.remove_prefix(comma + 1);
@@ -202,7 +202,7 @@ std::optional<std::string> ServiceAllocator::choose(const Pool& p) const {
   return std::nullopt;
 }
 
-Result<std::string> ServiceAllocator::next_ip(IpFamily family) {
+Result<std::string> ServiceAllocator::allocate_next_ip(IpFamily family) {
   if (!pool(family)) {
     return Error{Code::unavailable, "no service address range of family " +
                                         std::string(name_of(family)) + " is configured"};
@@ -252,7 +252,7 @@ void ServiceAllocator::release_ip(std::string_view text) { set_used(text, false)
 
 std::string ServiceAllocator::first_ip() const { return address_at(pools_.front(), 1); }
 
-Result<int> ServiceAllocator::next_port() {
+Result<int> ServiceAllocator::allocate_next_port() {
   const int count = port_max_ - port_min_ + 1;
   const int low = static_cast<int>(static_band(static_cast<std::uint64_t>(count), 16, 128, 32));
   for (const auto& [from, to] : {std::pair(low, count), std::pair(0, low)}) {

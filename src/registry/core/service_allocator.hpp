@@ -32,19 +32,19 @@ class ServiceAllocator {
   // Reserves or releases an address held by a manually created IPAddress.
   void set_reserved(std::string_view address, bool reserved);
 
-  const std::vector<IpFamily>& families() const noexcept { return order_; }
+  const std::vector<IpFamily>& families() const noexcept { return families_; }
   std::string_view cidr(IpFamily family) const;
 
-  // unavailable when the range is full.
-  Result<std::string> next_ip(IpFamily family);
-  // Takes this address: already_exists when taken, invalid when outside the range, each with
-  // upstream's reason as message.
+  // Allocates a free address. Fails with unavailable if all ranges are full.
+  Result<std::string> allocate_next_ip(IpFamily family);
+  // Allocates this address. Fails with already_exists if it is in use, or with invalid if it is
+  // outside all ranges.
   Result<void> claim_ip(std::string_view address);
   void release_ip(std::string_view address);
   // The range's first usable address, which belongs to default/kubernetes.
   std::string first_ip() const;
 
-  Result<int> next_port();
+  Result<int> allocate_next_port();
   Result<void> claim_port(int port);
   void release_port(int port);
 
@@ -57,7 +57,7 @@ class ServiceAllocator {
     IpFamily family = IpFamily::v4;
   };
   Pool* pool(IpFamily family);  // the first
-  // Ranges may overlap: what is taken is taken in all.
+  // Ranges may overlap, so this updates every range that contains the address.
   void set_used(std::string_view address, bool taken);
   static Result<std::uint64_t> usable_offset(const Pool& pool, std::string_view address);
   std::optional<std::string> choose(const Pool& pool) const;
@@ -69,7 +69,7 @@ class ServiceAllocator {
   std::vector<Pool> pools_;
   std::size_t configured_pools_ = 0;  // the first ones, from --service-cidr
   std::set<std::string, std::less<>> reserved_;
-  std::vector<IpFamily> order_;
+  std::vector<IpFamily> families_;
   int port_min_ = 0;
   int port_max_ = 0;
   std::unordered_set<int> ports_;

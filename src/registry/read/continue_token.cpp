@@ -8,7 +8,7 @@ namespace {
 constexpr std::string_view kVersion = "s2";
 constexpr std::string_view kDigits = "0123456789abcdef";
 
-std::optional<std::string> unhex(std::string_view text) {
+std::optional<std::string> decode_hex(std::string_view text) {
   if (text.size() % 2 != 0) return std::nullopt;
   std::string out;
   for (std::size_t i = 0; i < text.size(); i += 2) {
@@ -41,7 +41,7 @@ Result<ContinueToken> ContinueToken::decode(std::string_view text) {
   const auto revision = parse_integer(parts[1]);
   const auto remaining = parse_integer(parts[2]);
   const auto started_at = parse_integer(parts[3]);
-  auto after = unhex(parts[4]);
+  auto after = decode_hex(parts[4]);
   if (parts[0] != kVersion || !revision || !remaining || !started_at || !after || *revision < -1 ||
       *revision == 0) {
     return bad;

@@ -9,10 +9,10 @@ namespace skiff::registry {
 // Whether objects of this kind may have to be converted by a webhook.
 bool converts_by_webhook(const api::Resource& served);
 
-// Turns those of `items` that were written in another version into what `served` shows.
+// Converts the `items` that were written in another version to the version `served`.
 Task<Result<void>> convert_items(Core* core, api::ResourcePtr served, std::vector<ItemPtr>* items);
 
-// The list of such a kind: what a field selector selects shows only after the conversion.
+// Lists or watches such a kind. The field selector is evaluated after conversion.
 Task<Result<Listing>> list_converted(Core* core, Target target, ListOptions options);
 
 Result<std::unique_ptr<Watcher>> watch_converted(Core& core, const Target& target,

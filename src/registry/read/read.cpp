@@ -316,7 +316,8 @@ Result<Listing> finish_list(ListState& r, const Result<bool>& more) {
   return std::move(out);
 }
 
-// About what testing the selector against the first objects of a list costs, in the unit of Pacer.
+// Estimates the cost of testing the selector against the first objects of a list, in the unit of
+// Pacer.
 std::size_t selection_work(const Core& core, const ListState& r) {
   if (r.selection.everything()) return 0;
   const Result<store::Page> page = core.store.range(r.range, kScanChunk);

@@ -11,13 +11,13 @@ Result<Listing> read_list(const Core& core, const Target& target, const ListOpti
 Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
                                              const ListOptions& options);
 
-// At any revision that is retained: through the log's history where memory does not reach.
+// Read at any retained revision, from the log if it is no longer in memory.
 Task<Result<ItemPtr>> read_one_at(const Core* core, Target target, ListOptions options);
 Task<Result<Listing>> read_list_at(const Core* core, Target target, ListOptions options);
 // See Registry.
 bool needs_catch_up(const Core& core, std::string_view resource_version);
 
-// A resourceVersion as given by a client: empty text is 0. bad_request when it is no number.
+// Parses a client's resourceVersion; "" is 0. Fails with bad_request if it is not a number.
 Result<Revision> parse_revision(std::string_view text);
 
 // The autoscaling/v1 Scale of a workload.

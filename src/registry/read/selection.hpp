@@ -15,13 +15,13 @@ namespace skiff::registry {
 
 class Selection {
  public:
-  // bad_request when a selector does not parse or names a field this kind is not selected by.
+  // Fails with bad_request if a selector is malformed or names a field that is not selectable.
   static Result<Selection> make(const api::Resource& served, std::string_view labels,
                                 std::string_view fields);
 
   bool everything() const noexcept { return labels_.empty() && fields_.empty(); }
   bool matches(const store::Item& item) const;
-  // About what matches() costs, in the unit of Pacer.
+  // Estimates the cost of matches(), in the unit of Pacer.
   std::size_t work(const store::Item& item) const;
 
   // Where matching objects can be: one key if the selector names the object.

@@ -254,7 +254,7 @@ void set_type(Value& doc, const api::Resource& resource) {
 bool served_as_stored(const api::Resource& served, const store::Item& item) {
   const std::string_view written = scan::find(item.value, {"apiVersion"});
   if (!scan::equals(written, std::string(served.group) + "/" + std::string(served.version))) {
-    return served.custom->conversion != nullptr;  // true after webhook conversion
+    return served.custom->conversion != nullptr;  // convert_items() converts it later
   }
   // Among several versions it may have been written by one that knows more fields.
   return item.modified > served.custom->revision &&

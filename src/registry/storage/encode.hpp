@@ -15,8 +15,8 @@ struct Encoded {
   std::uint32_t slot = store::kNoSlot;
 };
 
-// Any metadata.resourceVersion in `root` is left out in favor of the slot. `managed_fields`: what
-// documents leave out, as JSON, or "".
+// Any metadata.resourceVersion in `root` is left out in favor of the slot. `managed_fields` is
+// metadata.managedFields as JSON, or "".
 Encoded encode(const api::Value& root, std::string_view managed_fields = {});
 
 // metadata.managedFields of a stored object as JSON; "" when there is none.

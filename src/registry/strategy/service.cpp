@@ -164,7 +164,7 @@ Result<std::string> allocate_ip(const ServiceWrite& d, const std::string& reques
   ServiceAllocator& allocator = call.core.services;
   std::string ip = requested;
   if (requested.empty()) {
-    auto next = allocator.next_ip(family);
+    auto next = allocator.allocate_next_ip(family);
     if (!next) {
       return errors::internal("failed to allocate a serviceIP: " + next.error().message);
     }
@@ -218,7 +218,7 @@ Result<int> allocate_port(const ServiceWrite& d, std::string_view field, int req
   ServiceAllocator& allocator = call.core.services;
   int port = requested;
   if (requested == 0) {
-    const auto next = allocator.next_port();
+    const auto next = allocator.allocate_next_port();
     if (!next) return errors::internal("failed to allocate a nodePort: " + next.error().message);
     port = *next;
   } else if (const auto claimed = allocator.claim_port(requested); !claimed) {

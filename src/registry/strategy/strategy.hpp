@@ -44,8 +44,8 @@ struct Strategy {
   // A new object keeps the status it came with (Node).
   bool keeps_status = false;
 
-  // All hooks work on the stored form and run after decoding and defaulting, before validation;
-  // `before_admission` first. The first two fill and keep what the server owns.
+  // The following hooks work on the storage version, after decoding and defaulting. The first three
+  // run after mutating admission and before validation, and set the server-managed fields.
   Result<void> (*on_create)(Call&, Value& doc) = nullptr;
   Result<void> (*on_update)(Call&, Value& doc, const Value& old) = nullptr;
   void (*on_status)(Call&, Value& doc, const Value& old) = nullptr;

@@ -45,7 +45,7 @@ Result<void> daemon_set_update(Call&, Value& doc, const Value& old) {
 }
 
 // Warns if a node leaves NetworkPolicies to a CNI plugin, because some plugins ignore them.
-void network_policy_check(Call& call, const Value&, const Value*, api::FieldErrors& errors) {
+void warn_if_not_enforced(Call& call, const Value&, const Value*, api::FieldErrors& errors) {
   for (const ItemPtr& item : call.core.all("", "nodes", "")) {
     // Avoids decoding every Node of a large cluster.
     if (item->value.find(wellknown::kNetworkPolicyByPlugin) == std::string::npos &&
@@ -209,7 +209,7 @@ void add_others(std::vector<Strategy>& rows) {
   attributes.returns_deleted = true;
   rows.push_back(attributes);
   Strategy policy = with_generation("networking.k8s.io", "networkpolicies");
-  policy.validate = network_policy_check;
+  policy.validate = warn_if_not_enforced;
   rows.push_back(policy);
   rows.push_back(with_status("networking.k8s.io", "servicecidrs", "{}"));
   rows.push_back(with_generation("admissionregistration.k8s.io", "mutatingwebhookconfigurations"));

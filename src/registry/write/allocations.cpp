@@ -14,8 +14,7 @@ namespace {
 constexpr std::string_view kPrefix = "/skiff/allocations/";
 constexpr Duration kFirstRepairDelay = 1min;
 constexpr Duration kRepairPeriod = 1h;
-// Far longer than the time between writing a key and its Service, even with clock skew: requests
-// end after a minute.
+// Far longer than the time between writing a key and its Service, even with clock skew.
 constexpr Duration kMinLeakAge = 15min;
 
 store::Author author() {

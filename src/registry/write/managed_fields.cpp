@@ -83,7 +83,7 @@ std::string_view manager_of(const WriteContext& context) {
   return user.starts_with(kSystem) ? user.substr(kSystem.size() - 5) : std::string_view();
 }
 
-// Built-in objects yield to upstream's manifests without conflicts.
+// Applying upstream's manifests takes over built-in objects without conflicts.
 bool replaces_builtin(const Extensions& extensions, const api::Resource& r, const Value* live,
                       const Value& config) {
   if (live == nullptr) return false;
@@ -121,9 +121,9 @@ struct FieldWriteState {
 };
 
 // The existing object, in its served form.
-class Live {
+class LiveObject {
  public:
-  Live(const api::Resource& served, const ItemPtr& item)
+  LiveObject(const api::Resource& served, const ItemPtr& item)
       : served_(served),
         object_(item ? object_of(item) : nullptr),
         stored_(object_ ? &object_->root() : nullptr) {}
@@ -166,7 +166,7 @@ Result<void> track_fields(const Core& core, const Target& target, const WriteCon
   const FieldWriteState writer(core, target, context);
   const std::string_view before =
       plan.replaces ? managed_fields_of(*plan.replaces) : std::string_view();
-  Live live(*target.resource, plan.replaces);
+  LiveObject live(*target.resource, plan.replaces);
   return offload([&] {
     plan.managed_fields =
         api::track_fields(writer.write, live.document(), before, given, plan.document);
@@ -184,7 +184,7 @@ Result<void> apply_configuration(const Core& core, const Target& target,
                             "uid mismatch: the provided object specified uid " + uid +
                                 ", and no existing object was found");
   }
-  Live live(*target.resource, plan.replaces);
+  LiveObject live(*target.resource, plan.replaces);
   return offload([&]() -> Result<void> {
     const Value* current = live.document();
     const bool force = context.force ||

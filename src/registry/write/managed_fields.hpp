@@ -7,11 +7,11 @@
 
 namespace skiff::registry {
 
-// Takes the list that a client sent along out of its document; null when there is none.
+// Removes metadata.managedFields from a document that is not decoded yet, and returns it or null.
 Value take_managed_fields(Value& doc);
 
-// Notes in plan.managed_fields who owns what once plan.document, decoded and in its served form,
-// has replaced plan.replaces. `given` is the client's list.
+// Sets plan.managed_fields to the field ownership after plan.document, decoded and in its served
+// form, has replaced plan.replaces. `given` is the client's list.
 Result<void> track_fields(const Core& core, const Target& target, const WriteContext& context,
                           const Value& given, Plan& plan);
 
@@ -20,7 +20,7 @@ Result<void> track_fields(const Core& core, const Target& target, const WriteCon
 Result<void> apply_configuration(const Core& core, const Target& target,
                                  const WriteContext& context, const Value& config, Plan& plan);
 
-// The list that goes with plan.document when it is committed.
+// The managedFields to commit with plan.document.
 std::string_view managed_fields_after(const Plan& plan);
 
 // Returns true if status updates of this resource cannot change metadata either.

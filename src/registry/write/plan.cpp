@@ -26,7 +26,7 @@
 namespace skiff::registry {
 namespace {
 
-// POST .../bindings is about the Pod it names.
+// POST .../bindings modifies the Pod that the Binding names.
 bool is_binding(const api::Resource& r) { return r.is("", "bindings"); }
 
 // `Deployment in version "v1" cannot be handled as a Deployment: ...`
@@ -62,7 +62,7 @@ Result<void> report_unknown(const Target& target, const Value& doc,
 }
 
 // Checks kind and apiVersion, and sets them where the request may leave them out.
-Result<void> check_kind(const Target& target, Value& doc, std::string_view kind,
+Result<void> check_and_set_type_meta(const Target& target, Value& doc, std::string_view kind,
                         std::string_view api_version, const Write* patch) {
   const bool merged = patch && patch->patch_type != api::PatchType::apply;
   // Upstream copies the result of a strategic merge patch into the expected type.
@@ -176,9 +176,9 @@ bool allowed_in_low_memory(const Call& call, const store::Op& op, const Plan& pl
 }
 
 // Decodes the Binding, Eviction or TokenRequest of a POST.
-Result<void> read_request(Write& write, const WriteContext& context) {
+Result<void> decode_subresource_request(Write& write, const WriteContext& context) {
   const Target& t = write.target;
-  if (t.subresource.empty()) return read_document(t, *t.resource->type, write.object, context);
+  if (t.subresource.empty()) return decode_document(t, *t.resource->type, write.object, context);
   const api::Subresource* sub = t.resource->subresource(t.subresource);
   if (!sub || !sub->type || (sub->verbs & api::kCreate) == 0)
     return errors::method_not_allowed(*t.resource, "create");
@@ -187,12 +187,12 @@ Result<void> read_request(Write& write, const WriteContext& context) {
       api::metav1::PartialObjectMetadata(write.object).api_version() == "policy/v1beta1") {
     api::edit<api::metav1::PartialObjectMetadata>(write.object).set_api_version("policy/v1");
   }
-  return read_document(t, *sub->type, write.object, context);
+  return decode_document(t, *sub->type, write.object, context);
 }
 
 }  // namespace
 
-Result<void> read_document(const Target& target, const api::Type& type, Value& doc,
+Result<void> decode_document(const Target& target, const api::Type& type, Value& doc,
                            const WriteContext& context, const Write* patch) {
   const api::Resource& resource = *target.resource;
   if (!doc.is_object()) {
@@ -209,7 +209,7 @@ Result<void> read_document(const Target& target, const api::Type& type, Value& d
           api::GroupVersion{std::string(sub->group), std::string(sub->version)}.to_string();
     }
   }
-  SKIFF_CHECK(check_kind(target, doc, kind, api_version, patch));
+  SKIFF_CHECK(check_and_set_type_meta(target, doc, kind, api_version, patch));
   std::vector<std::string> unknown;
   const bool strategic = patch && patch->patch_type == api::PatchType::strategic;
   const bool applied = patch && patch->patch_type == api::PatchType::apply;
@@ -247,7 +247,7 @@ Result<void> read_document(const Target& target, const api::Type& type, Value& d
 }
 
 Result<void> decode_request(const Target& target, Value& doc, const WriteContext& context) {
-  return read_document(target, *target.resource->type, doc, context);
+  return decode_document(target, *target.resource->type, doc, context);
 }
 
 Result<void> set_defaults(const api::Resource& resource, Value& doc) {
@@ -332,7 +332,7 @@ ItemPtr success_status(const Target&, const ItemPtr& item) {
   return make_item(item->key, kSuccess, item->created, item->modified);
 }
 
-Result<void> check_version(const api::Resource& resource, const Value& doc, const Value& old,
+Result<void> check_update_preconditions(const api::Resource& resource, const Value& doc, const Value& old,
                            Plan& plan) {
   const auto metadata = api::object_meta(doc), was = api::object_meta(old);
   const std::string& name = was.name();
@@ -390,7 +390,7 @@ Result<void> draft(Core& core, Write& write, const WriteContext& context, Plan& 
     case Write::Type::create:
       if (t.subresource.empty() && !is_binding(*t.resource))
         return draft_create(core, write, context, plan);
-      SKIFF_CHECK(read_request(write, context));
+      SKIFF_CHECK(decode_subresource_request(write, context));
       if (t.subresource == "eviction") return draft_eviction(core, write, plan);
       if (t.subresource == "token") return draft_token(core, write, plan);
       return draft_binding(core, write, context, plan);

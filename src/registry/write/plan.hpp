@@ -72,7 +72,7 @@ Result<void> finish(Core& core, const Write& write, const WriteContext& context,
 // The plan as admission sees it.
 AdmissionRequest admission_request(const Write& write, const WriteContext& context, Plan& plan);
 
-// The first phase by file; each sets plan.finish.
+// The first phase for each type of write; each sets plan.finish.
 Result<void> draft_create(Core& core, Write& write, const WriteContext& context, Plan& plan);
 // Like the above, from plan.document. Also used when an apply or PUT creates the object.
 Result<void> draft_new(Core& core, Target& target, const WriteContext& context, Plan& plan);
@@ -82,9 +82,9 @@ Result<void> draft_remove(Core& core, Write& write, const WriteContext& context,
 Result<void> draft_binding(Core& core, Write& write, const WriteContext& context, Plan& plan);
 Result<void> draft_eviction(Core& core, Write& write, Plan& plan);
 Result<void> draft_token(Core& core, Write& write, Plan& plan);
-// plan.document is a decoded Scale that replaces what is seen of plan.replaces now.
+// plan.document is a decoded Scale whose replica count is written to plan.replaces.
 Result<void> finish_scale(Call& call, const Write& write, Plan& plan);
-// Server-side apply of a Scale: an apply to the one field of the object that it shows. Then
+// Server-side apply of a Scale: an apply to the replica count of the scaled object. Then
 // plan.document is the resulting Scale.
 Result<void> apply_scale(const Core& core, const Target& target, const WriteContext& context,
                          const Value& scale, Plan& plan);
@@ -110,20 +110,20 @@ Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan);
 
 // Decodes `doc` as the target's kind: shape, unknown fields, kind and apiVersion, namespace.
 // `patch` is the write that produced `doc`, for messages; null if the client sent `doc` itself.
-Result<void> read_document(const Target& target, const api::Type& type, Value& doc,
+Result<void> decode_document(const Target& target, const api::Type& type, Value& doc,
                            const WriteContext& context, const Write* patch = nullptr);
 // Fails unless `doc` has the name that the URL has.
 Result<void> check_name(const Target& target, const Value& doc);
-// The full check of a document in its stored form.
+// Validates a document in its storage version, and reports warnings.
 Result<void> check_document(Call& call, const Value& doc, const Value* old);
 // Replaces the stored object with plan.document, or removes it if nothing blocks its pending
 // deletion.
 Result<void> replace(Call& call, Plan& plan);
 // Fails if `doc` names another resourceVersion or UID than `old` has.
-Result<void> check_version(const api::Resource& resource, const Value& doc, const Value& old,
+Result<void> check_update_preconditions(const api::Resource& resource, const Value& doc, const Value& old,
                            Plan& plan);
-// Marks plan.replaces deleted, or decides that it goes at once; the core of DELETE and of
-// evictions. `doc` is that object, perhaps with a last change.
+// Marks plan.replaces for deletion or removes it, for DELETE and evictions. `doc` is that object,
+// possibly modified.
 Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options, Plan& plan);
 
 store::Op put_op(const api::Resource& resource, std::string key, const Value& doc,

@@ -1,6 +1,7 @@
 // Plans the creation of an object.
 #include "core/errors.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/api/editors/common.hpp"
 #include "skiff/api/views/batch.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/base/text.hpp"
@@ -41,11 +42,12 @@ void fill_system_fields(Core& core, Value& doc, const Strategy& strategy) {
 }
 
 Result<void> fill_status(const api::Resource& resource, const Strategy& strategy, Value& doc) {
+  const auto object = api::edit<api::commonv1::Object>(doc);
   if (!strategy.initial_status.empty()) {
     SKIFF_TRY(Value status, api::parse_json(strategy.initial_status));
-    doc.set("status", std::move(status));
+    object.set_status(api::Document<api::commonv1::Status>(std::move(status)));
   } else if (!strategy.keeps_status && resource.subresource("status")) {
-    doc.erase("status");
+    object.clear_status();
   }
   return {};
 }
@@ -107,7 +109,7 @@ Result<void> draft_new(Core& core, Target& target, const WriteContext& context, 
   plan.finish = finish_create;
   Value& doc = plan.document;
   const Value managed_fields = take_managed_fields(doc);
-  SKIFF_CHECK(read_document(target, *served.type, doc, context));
+  SKIFF_CHECK(decode_document(target, *served.type, doc, context));
   const auto metadata = edit_metadata(doc);
   if (served.namespaced && target.ns.empty()) target.ns = metadata.view().namespace_();
   if (served.namespaced && target.ns.empty()) {

@@ -71,7 +71,7 @@ Graceful start_grace(Call& call, const Strategy& strategy, const DeleteOptions& 
   if (metadata.view().has_deletion_timestamp()) {
     if (!metadata.view().has_deletion_grace_period_seconds()) return Graceful::no;
     const std::int64_t current = metadata.view().deletion_grace_period_seconds();
-    // A deletion under way may only become faster.
+    // The grace period of a deletion in progress can only be shortened.
     if (!requested || *requested >= current) return Graceful::pending;
     const auto deadline = parse_time(metadata.view().deletion_timestamp());
     const std::int64_t seconds = *requested;

@@ -113,7 +113,7 @@ Result<void> apply_scale(const Core& core, const Target& target, const WriteCont
     return bad_request("an apply to the subresource scale needs a Scale of autoscaling/v1");
   }
   if (!scale.name().empty()) SKIFF_CHECK(check_name(target, request));
-  SKIFF_CHECK(check_version(served, request, object_of(plan.replaces)->root(), plan));
+  SKIFF_CHECK(check_update_preconditions(served, request, object_of(plan.replaces)->root(), plan));
   const api::GroupVersion version{std::string(served.group), std::string(served.version)};
   Value config;
   api::edit<api::metav1::PartialObjectMetadata>(config)

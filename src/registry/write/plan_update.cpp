@@ -3,11 +3,13 @@
 #include "read/read.hpp"
 #include "skiff/api/apply.hpp"
 #include "skiff/api/crd.hpp"
+#include "skiff/api/editors/common.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/equivalence.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/null_fields.hpp"
 #include "skiff/api/patch.hpp"
+#include "skiff/api/views/admission.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/registry/scan.hpp"
 #include "storage/conversion.hpp"
@@ -34,7 +36,7 @@ bool spec_differs(const Value& a, const Value& b) {
   return false;
 }
 
-void keep(Value& doc, const Value& old, std::string_view member) {
+void restore_member(Value& doc, const Value& old, std::string_view member) {
   if (const Value* previous = old.find(member)) {
     doc.set(member, *previous);
   } else {
@@ -45,13 +47,17 @@ void keep(Value& doc, const Value& old, std::string_view member) {
 // The server's own metadata cannot be written. Validation rejects an attempt to start a deletion or
 // to change its grace period.
 void keep_system_fields(Value& doc, const Value& old) {
-  Value& metadata = doc.member("metadata");
-  const Value& previous = old["metadata"];
-  for (const std::string_view name : {"uid", "creationTimestamp", "generation", "resourceVersion"})
-    keep(metadata, previous, name);
-  if (previous.has("deletionTimestamp")) keep(metadata, previous, "deletionTimestamp");
-  if (!metadata.has("deletionGracePeriodSeconds"))
-    keep(metadata, previous, "deletionGracePeriodSeconds");
+  const auto metadata = edit_metadata(doc);
+  const auto previous = api::object_meta(old);
+  metadata.set_uid(api::omit_empty(previous.uid()))
+      .set_creation_timestamp(api::omit_empty(previous.creation_timestamp()))
+      .set_generation(api::omit_empty(previous.generation()))
+      .set_resource_version(api::omit_empty(previous.resource_version()));
+  if (previous.has_deletion_timestamp())
+    metadata.set_deletion_timestamp(previous.deletion_timestamp());
+  if (previous.has_deletion_grace_period_seconds() &&
+      !metadata.view().has_deletion_grace_period_seconds())
+    metadata.set_deletion_grace_period_seconds(previous.deletion_grace_period_seconds());
 }
 
 void update_generation(const Strategy& strategy, Value& doc, const Value& old) {
@@ -89,7 +95,7 @@ bool changes_storage_version(const Call& call, const Plan& plan) {
 }
 
 // Whether the write changes nothing. If so, sets plan.response.
-bool is_unchanged(const Value& old, Plan& plan) {
+bool respond_if_unchanged(const Value& old, Plan& plan) {
   bool same = false;
   // If memory is too short to compare them, the object counts as changed.
   (void)offload([&] {
@@ -108,13 +114,13 @@ Result<void> finish_update(Call& call, const Write&, Plan& plan) {
   Value& doc = plan.document;
   keep_system_fields(doc, old);
   if (call.resource.subresource("status") || !strategy.initial_status.empty()) {
-    keep(doc, old, "status");
+    restore_member(doc, old, "status");
   }
   drop_disabled_fields(call, doc, &old);
   if (strategy.on_update) SKIFF_CHECK(strategy.on_update(call, doc, old));
   update_generation(strategy, doc, old);
   SKIFF_CHECK(check_finalizers(call.resource, doc, old));
-  if (!changes_storage_version(call, plan) && is_unchanged(old, plan)) return {};
+  if (!changes_storage_version(call, plan) && respond_if_unchanged(old, plan)) return {};
   SKIFF_CHECK(check_document(call, doc, &old));
   return replace(call, plan);
 }
@@ -195,7 +201,7 @@ Result<void> finish_subresource(Call& call, const Write&, Plan& plan) {
     using api::corev1::Namespace;
     const std::vector<std::string> finalizers = api::to_vector(Namespace(doc).spec().finalizers());
     preserve_all_except(doc, old, "spec");
-    keep(doc, old, "spec");
+    restore_member(doc, old, "spec");
     api::edit<Namespace>(doc).spec().set_finalizers(api::omit_empty(finalizers));
   } else if (sub == "ephemeralcontainers" || sub == "resize") {
     take_spec_part(doc, old, sub);
@@ -206,17 +212,21 @@ Result<void> finish_subresource(Call& call, const Write&, Plan& plan) {
     update_generation(strategy, doc, old);
   } else {  // status and approval
     preserve_all_except(doc, old, "status");
-    if (call.resource.custom) keep(doc, old, "metadata");
+    if (call.resource.custom) restore_member(doc, old, "metadata");
     if (status_preserves_metadata(call.resource)) {
-      for (const char* part :
-           {"labels", "annotations", "finalizers", "ownerReferences", "deletionTimestamp"})
-        keep(doc.member("metadata"), old["metadata"], part);
+      const auto previous = api::object_meta(old);
+      edit_metadata(doc)
+          .set_labels(if_set(previous.labels()))
+          .set_annotations(if_set(previous.annotations()))
+          .set_finalizers(if_set(previous.finalizers()))
+          .set_owner_references(if_set(previous.owner_references()))
+          .set_deletion_timestamp(api::omit_empty(previous.deletion_timestamp()));
     }
     if (strategy.on_status) strategy.on_status(call, doc, old);
   }
   drop_disabled_fields(call, doc, &old);
   SKIFF_CHECK(check_finalizers(call.resource, doc, old));
-  if (is_unchanged(old, plan)) return {};
+  if (respond_if_unchanged(old, plan)) return {};
   SKIFF_CHECK(check_document(call, doc, &old));
   if (const auto qos = api::qos_class(doc); sub == "resize" && qos != api::qos_class(old)) {
     api::FieldErrors problems;
@@ -242,7 +252,7 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
   Value& doc = plan.document;
   SKIFF_CHECK(check_name(target, doc));
   const ObjectPtr old = object_of(plan.replaces);
-  SKIFF_CHECK(check_version(served, doc, old->root(), plan));
+  SKIFF_CHECK(check_update_preconditions(served, doc, old->root(), plan));
   if (target.subresource == "scale") {
     plan.is_object = false;
     plan.finish = finish_scale;
@@ -365,7 +375,7 @@ Result<void> draft_update(Core& core, Write& write, const WriteContext& context,
   plan.replaces = std::move(*item);
   plan.document = std::move(write.object);
   const Value managed_fields = take_managed_fields(plan.document);
-  SKIFF_CHECK(read_document(target, *type, plan.document, context));
+  SKIFF_CHECK(decode_document(target, *type, plan.document, context));
   SKIFF_CHECK(check_has_version(target, plan.document));
   return draft_replacement(core, target, context, managed_fields, plan);
 }
@@ -385,18 +395,20 @@ Result<void> patch_json(Value& doc, const Value& patch) {
 // A JSON patch may assume that built-in objects have a status, although an empty one is not stored.
 Result<void> patch_with_status(const api::Resource& served, Value& doc, const Value& patch) {
   const bool lacks = !served.custom && served.subresource("status") && !doc.has("status");
-  if (lacks) doc.set("status", Value::object());
+  if (lacks) api::edit<api::commonv1::Object>(doc).status();
   SKIFF_CHECK(patch_json(doc, patch));
-  if (lacks && doc["status"].empty()) doc.erase("status");
+  if (lacks && doc.is_object() && api::commonv1::Object(doc).status().json().empty())
+    api::edit<api::commonv1::Object>(doc).clear_status();
   return {};
 }
 
-// Whether a patch refers to managedFields, which parsed documents leave out.
+// Whether a patch refers to managedFields, which parsed documents leave out. A view would not
+// distinguish null, which removes the field, from an absent member.
 bool names_managed_fields(api::PatchType type, const Value& patch) {
   if (type != api::PatchType::json) return patch["metadata"].has("managedFields");
   const auto operations = patch.items();
   return std::any_of(operations.begin(), operations.end(), [](const Value& operation) {
-    return operation["path"].as_string().starts_with("/metadata/managedFields");
+    return api::admissionv1::PatchOperation(operation).path().starts_with("/metadata/managedFields");
   });
 }
 
@@ -412,7 +424,7 @@ Result<void> patch_document(const Target& target, const api::Type& type, const W
   if (names_managed_fields(write.patch_type, patch)) {
     const std::string_view managed = managed_fields_of(*plan.replaces);
     SKIFF_TRY(Value list, api::parse_json(managed.empty() ? std::string_view("[]") : managed));
-    doc.member("metadata").set("managedFields", std::move(list));
+    edit_metadata(doc).set_managed_fields(api::ListView<api::metav1::ManagedFieldsEntry>(list));
   }
   switch (write.patch_type) {
     case api::PatchType::json:
@@ -463,8 +475,8 @@ Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, 
   const Value managed_fields = take_managed_fields(doc);
   const bool names_version = patch["metadata"].has("resourceVersion");
   const ObjectPtr base = object_of(plan.replaces);
-  const bool same = doc["metadata"]["resourceVersion"] == base->metadata()["resourceVersion"];
-  SKIFF_CHECK(read_document(target, *type, doc, context, &write));
+  const bool same = api::object_meta(doc).resource_version() == base->resource_version();
+  SKIFF_CHECK(decode_document(target, *type, doc, context, &write));
   if (write.patch_type != api::PatchType::apply) SKIFF_CHECK(check_has_version(target, doc));
   SKIFF_CHECK(check_patched_uid(target, doc, base->root()));
   SKIFF_CHECK(draft_replacement(core, target, context, managed_fields, plan));

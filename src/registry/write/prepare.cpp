@@ -1,5 +1,6 @@
 // Plans one attempt of a write, with dynamic admission where it applies.
 #include "read/custom_versions.hpp"
+#include "skiff/api/views/admission.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/registry/tenant.hpp"
 #include "storage/conversion.hpp"
@@ -61,9 +62,10 @@ Task<Result<void>> resume_validation(Core* core, const Write* write, const Write
   co_return co_await core->chain.resume_validation(&request, &plan->validation);
 }
 
-// About the memory of the documents that a write works on, in bytes. Some small requests can cause
-// much work, such as custom resources with defaults and CEL rules; they count as large.
 constexpr std::size_t kLargeWriteBytes = 128 * 1024;
+
+// Estimates the memory of the documents that a write works on, in bytes. Some small requests can
+// cause much work, such as custom resources with defaults and CEL rules; they count as large.
 std::size_t size_of_work(const Core& core, const Write& write) {
   constexpr std::size_t kExpansion = 4;  // from JSON to a document
   const Target& t = write.target;
@@ -75,14 +77,13 @@ std::size_t size_of_work(const Core& core, const Write& write) {
   const bool evaluates = t.resource->custom || t.resource->group == "apiextensions.k8s.io" ||
                          t.resource->group == "admissionregistration.k8s.io";
   const bool copies = std::ranges::any_of(write.object.items(), [](const Value& operation) {
-    constexpr std::string_view kOperation = "op";  // of a JSON patch
-    return operation[kOperation].as_string() == "copy";
+    return api::admissionv1::PatchOperation(operation).op() == "copy";
   });
   const bool amplifies = write.type != Write::Type::remove && (evaluates || copies);
   return amplifies ? std::max(bytes, kLargeWriteBytes) : bytes;
 }
 
-// Runs one or both phases of a plan, offloading their expensive steps if the write is large.
+// The phases of a plan to run.
 enum class Phase : std::uint8_t { draft, finish, both };
 Result<void> run_phases(Phase phase, Core& core, Write& write, const WriteContext& context,
                         Plan& plan) {

@@ -1,10 +1,11 @@
 // The write pipeline. A batch runs in rounds: select writes of distinct objects, lock them, plan
-// each (prepare.cpp), commit them together (commit.cpp), and put those that lost a race back.
+// each (prepare.cpp), commit them together (commit.cpp), and retry those that had a conflict.
 #include "write/write.hpp"
 
 #include "core/errors.hpp"
 #include "read/custom_versions.hpp"
 #include "read/read.hpp"
+#include "skiff/api/editors/common.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/fan_out.hpp"
 #include "skiff/registry/deletion.hpp"
@@ -34,7 +35,7 @@ Written write_result(const Target& target, const Plan& plan, const ItemPtr& item
 }
 
 // Builds the response to a dry run or a no-op write.
-Written uncommitted(const Target& target, const Plan& plan) {
+Written uncommitted_result(const Target& target, const Plan& plan) {
   if (plan.response) {
     Written out;
     const bool stored = !plan.render && target.subresource != "scale" &&
@@ -76,7 +77,7 @@ Error to_api_error(const Core& core, const PendingWrite& job, const Error& error
   }
 }
 
-// Gives a write back the document that its draft took.
+// Restores write.object, which draft() has consumed.
 void restore_document(Write& write, Plan& plan) {
   if (write.type == Write::Type::patch || write.type == Write::Type::remove) return;
   write.object = std::move(plan.document);
@@ -90,7 +91,7 @@ void restore_document(Write& write, Plan& plan) {
 }
 
 // On a single server: decides whether to retry, and adjusts the write for the next attempt.
-bool should_retry(Write& write, Plan& plan, const Error& error) {
+bool prepare_retry(Write& write, Plan& plan, const Error& error) {
   const bool exists = error.code == Code::already_exists && plan.operation == Operation::create;
   // An apply to an object that was created concurrently.
   if (exists && write.type == Write::Type::patch) return true;
@@ -99,7 +100,7 @@ bool should_retry(Write& write, Plan& plan, const Error& error) {
   restore_document(write, plan);
   if (name_taken) {
     edit_metadata(write.object).clear_name();
-    write.object.erase("status");
+    api::edit<api::commonv1::Object>(write.object).clear_status();
   }
   return true;
 }
@@ -257,7 +258,7 @@ void end_planning(const Batch& batch, PendingWrite& job, const Result<void>& rea
     return;
   }
   if (ready) {
-    job.result = uncommitted(job.write.target, job.plan);
+    job.result = uncommitted_result(job.write.target, job.plan);
   } else {
     job.result = ready.error();
   }
@@ -284,7 +285,7 @@ void finish_attempt(Batch& batch, PendingWrite& job) {
   if (++job.attempts == (core.options.shared ? kMaxSharedAttempts : kMaxAttempts)) return;
   if (core.options.shared) {
     if (should_plan_again(job, commit_result.error())) restore_request(job);
-  } else if (should_retry(job.write, job.plan, commit_result.error())) {
+  } else if (prepare_retry(job.write, job.plan, commit_result.error())) {
     job.stage = Stage::waiting;
   }
 }
@@ -329,7 +330,7 @@ Task<void> run_batch(BatchPtr batch) {
   }
 }
 
-Task<Result<Written>> only_result(BatchPtr batch) {
+Task<Result<Written>> run_single_write(BatchPtr batch) {
   co_await run_batch(batch);
   co_return std::move(batch->jobs.front().result);
 }
@@ -365,7 +366,7 @@ Task<std::vector<Result<Written>>> write_concurrently(Core* core, std::vector<Wr
 Task<Result<Written>> write_one(Core* core, Write write, WriteContext context) {
   auto batch = std::make_shared<Batch>(core, std::move(context));
   batch->jobs.emplace_back(std::move(write));
-  return only_result(std::move(batch));
+  return run_single_write(std::move(batch));
 }
 
 Task<std::vector<Result<Written>>> write_many(Core* core, std::vector<Write> writes,

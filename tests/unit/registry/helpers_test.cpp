@@ -39,7 +39,7 @@ TEST_CASE("scanning encoded objects agrees with parsing them") {
   });
 }
 
-TEST_CASE("objects are encoded with a gap for the revision") {
+TEST_CASE("objects are encoded with a slot for the revision") {
   const Value doc = parse(
       R"({"spec":{"x":1},"metadata":{"labels":{"a":"b"},"resourceVersion":"9","name":"n"},"kind":"K"})");
   const Encoded e = encode(doc);
@@ -101,19 +101,19 @@ TEST_CASE("service addresses") {
     CHECK(a.claim_ip(bad).error().code == Code::invalid);
   }
   std::set<std::string> taken;
-  for (int i = 0; i < 13; ++i) taken.insert(a.next_ip(IpFamily::v4).value());
+  for (int i = 0; i < 13; ++i) taken.insert(a.allocate_next_ip(IpFamily::v4).value());
   CHECK(taken.size() == 13);
   CHECK_FALSE(taken.contains("10.0.0.1"));
   CHECK_FALSE(taken.contains("10.0.0.15"));
-  CHECK(a.next_ip(IpFamily::v4).error().message == "range is full");
+  CHECK(a.allocate_next_ip(IpFamily::v4).error().message == "range is full");
   a.release_ip("10.0.0.7");
-  CHECK(a.next_ip(IpFamily::v4).value() == "10.0.0.7");
-  CHECK(a.next_ip(IpFamily::v6).value().starts_with("fd00::"));
+  CHECK(a.allocate_next_ip(IpFamily::v4).value() == "10.0.0.7");
+  CHECK(a.allocate_next_ip(IpFamily::v6).value().starts_with("fd00::"));
 
   std::set<int> ports;
-  for (int i = 0; i < 4; ++i) ports.insert(a.next_port().value());
+  for (int i = 0; i < 4; ++i) ports.insert(a.allocate_next_port().value());
   CHECK(ports == std::set<int>{30000, 30001, 30002, 30003});
-  CHECK_FALSE(a.next_port().has_value());
+  CHECK_FALSE(a.allocate_next_port().has_value());
   CHECK(a.claim_port(30000).error().code == Code::already_exists);
   CHECK(a.claim_port(29999).error().code == Code::invalid);
   for (const char* bad :
@@ -127,8 +127,8 @@ TEST_CASE("additional ServiceCIDRs") {
   SeededRandom random(1);
   auto a = ServiceAllocator::make(random, "10.0.0.0/30", 1, 2).value();
   REQUIRE(a.claim_ip("10.0.0.1").has_value());
-  REQUIRE(a.next_ip(IpFamily::v4).value() == "10.0.0.2");
-  CHECK(a.next_ip(IpFamily::v4).error().message == "range is full");
+  REQUIRE(a.allocate_next_ip(IpFamily::v4).value() == "10.0.0.2");
+  CHECK(a.allocate_next_ip(IpFamily::v4).error().message == "range is full");
   CHECK(a.claim_ip("10.1.0.1").error().code == Code::invalid);
   a.set_ranges({"10.0.0.0/30", "10.0.0.0/29", "10.1.0.0/30"});
   CHECK(a.claim_ip("10.1.0.1").has_value());
@@ -136,23 +136,23 @@ TEST_CASE("additional ServiceCIDRs") {
   a.set_reserved("10.0.0.4", true);
   CHECK(a.claim_ip("10.0.0.4").error().code == Code::already_exists);
   std::set<std::string> rest;
-  for (int i = 0; i < 4; ++i) rest.insert(a.next_ip(IpFamily::v4).value());
+  for (int i = 0; i < 4; ++i) rest.insert(a.allocate_next_ip(IpFamily::v4).value());
   CHECK(rest == std::set<std::string>{"10.0.0.3", "10.0.0.5", "10.0.0.6", "10.1.0.2"});
-  CHECK_FALSE(a.next_ip(IpFamily::v4).has_value());
+  CHECK_FALSE(a.allocate_next_ip(IpFamily::v4).has_value());
   a.release_ip("10.0.0.2");  // in both ranges
-  CHECK(a.next_ip(IpFamily::v4).value() == "10.0.0.2");
+  CHECK(a.allocate_next_ip(IpFamily::v4).value() == "10.0.0.2");
   a.set_ranges({});
   CHECK(a.claim_ip("10.1.0.1").error().code == Code::invalid);
 }
 
-TEST_CASE("automatic addresses leave the low ones alone") {
+TEST_CASE("dynamic allocation avoids the static band") {
   SeededRandom random(1);
   auto a = ServiceAllocator::make(random, "10.96.0.0/16", 30000, 32767).value();
   for (int i = 0; i < 200; ++i) {
-    const std::string ip = a.next_ip(IpFamily::v4).value();
+    const std::string ip = a.allocate_next_ip(IpFamily::v4).value();
     INFO(ip);
     CHECK_FALSE(ip.starts_with("10.96.0."));
-    CHECK(a.next_port().value() >= 30086);
+    CHECK(a.allocate_next_port().value() >= 30086);
   }
 }
 

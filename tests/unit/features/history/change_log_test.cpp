@@ -10,7 +10,7 @@ namespace {
 using history::ChangeLog;
 using history::StoredChange;
 
-ChangeLog changes_of(Past& p, Target target, std::size_t limit = 0) {
+ChangeLog changes_of(HistoryFixture& p, Target target, std::size_t limit = 0) {
   return p.run(history::read_change_log(p.registry.get(), std::move(target), {.limit = limit}))
       .value();
 }
@@ -20,13 +20,13 @@ std::string describe(const ChangeLog& log) {
   for (const StoredChange& c : log.changes) {
     static constexpr const char* kVerbs[] = {"created", "modified", "deleted", "kept"};
     out += std::string(kVerbs[static_cast<int>(c.verb)]) + " " + c.author + " " +
-           Past::value_of(c.previous) + " " + Past::value_of(c.item) + "\n";
+           HistoryFixture::value_of(c.previous) + " " + HistoryFixture::value_of(c.item) + "\n";
   }
   return out;
 }
 
 TEST_CASE("history records the author, the change and the previous version") {
-  Past p;
+  HistoryFixture p;
   p.make("c", "alice");
   p.change("c", "y", "bob");
   p.remove("c");
@@ -44,7 +44,7 @@ TEST_CASE("history records the author, the change and the previous version") {
 }
 
 TEST_CASE("history of a namespace spans kinds, without events and leases") {
-  Past p;
+  HistoryFixture p;
   p.make("c", "alice");
   Value secret = parse(R"({"metadata":{"name":"s"},"stringData":{"k":"v"}})");
   const Target t{api::find_resource("", "v1", "secrets"), "default", "", ""};
@@ -60,7 +60,7 @@ TEST_CASE("history of a namespace spans kinds, without events and leases") {
 }
 
 TEST_CASE("history includes an unchanged object as it is") {
-  Past p;
+  HistoryFixture p;
   const store::Revision at = p.make("c", "alice");
   p.make("other", "alice");
   REQUIRE(p.run(p.store->compact(p.store->revision())).has_value());

@@ -7,7 +7,7 @@ namespace skiff::test {
 namespace {
 
 TEST_CASE("exact reads return past states, or 410 after compaction") {
-  Past p;
+  HistoryFixture p;
   const store::Revision created = p.make("c", "alice");
   const store::Revision changed = p.change("c", "y", "bob");
   const store::Revision removed = p.remove("c");
@@ -19,14 +19,14 @@ TEST_CASE("exact reads return past states, or 410 after compaction") {
     o.resource_version = std::to_string(r);
     return p.run(p.registry->fetch(one, o));
   };
-  CHECK(Past::value_of(at(created).value()) == "x");
-  CHECK(Past::value_of(at(changed).value()) == "y");
+  CHECK(HistoryFixture::value_of(at(created).value()) == "x");
+  CHECK(HistoryFixture::value_of(at(changed).value()) == "y");
   CHECK(at(removed).error().code == Code::not_found);
   CHECK(at(removed + 1000).error().code == Code::timeout);
   o.resource_version = std::to_string(created);
   const auto listed = p.run(p.registry->fetch_list(all, o));
   REQUIRE(listed.value().items.size() == 1);
-  CHECK(Past::value_of(listed.value().items[0]) == "x");
+  CHECK(HistoryFixture::value_of(listed.value().items[0]) == "x");
   CHECK(listed.value().revision == created);
   p.make("d", "alice");
   REQUIRE(p.run(p.store->compact(p.store->revision())).has_value());
@@ -39,7 +39,7 @@ TEST_CASE("exact reads return past states, or 410 after compaction") {
 Task<Result<registry::ItemPtr>> empty_task() { co_return registry::ItemPtr(); }
 
 // How many turns of the loop `task` takes.
-int turns(Past& p, Task<Result<registry::ItemPtr>> task) {
+int turns(HistoryFixture& p, Task<Result<registry::ItemPtr>> task) {
   p.settle();
   bool done = false;
   asio::co_spawn(p.io, std::move(task),
@@ -53,14 +53,14 @@ int turns(Past& p, Task<Result<registry::ItemPtr>> task) {
 }
 
 TEST_CASE("a fresh read on a single server waits for nothing") {
-  Past p;
+  HistoryFixture p;
   p.make("c", "alice");
   const Target one{&maps(), "default", "c", ""};
   CHECK(turns(p, p.registry->fetch(one, {})) == turns(p, empty_task()));
 }
 
 TEST_CASE("the author of many writes is one string") {
-  Past p;
+  HistoryFixture p;
   p.make("a", "alice");
   p.make("b", "alice");
   const auto records = p.run(p.store->history(store::Range::prefix("/core/configmaps/default/"),

@@ -10,7 +10,7 @@ using registry::Target;
 
 inline const api::Resource& maps() { return *api::find_resource("", "v1", "configmaps"); }
 
-class Past : public Fixture {
+class HistoryFixture : public Fixture {
  public:
   registry::WriteContext by(std::string user, std::string manager) {
     registry::WriteContext c;
