@@ -103,8 +103,8 @@ class Cipher {
     return out;
   }
 
-  // False when it is not authentic.
-  bool open(const Nonce& nonce, std::string_view encrypted, std::string& out) {
+  // Returns false if authentication fails.
+  bool decrypt(const Nonce& nonce, std::string_view encrypted, std::string& out) {
     if (encrypted.size() < kTagLength) return false;
     const std::string_view text = encrypted.substr(0, encrypted.size() - kTagLength);
     std::string tag(encrypted.substr(text.size()));
@@ -149,7 +149,7 @@ Nonce chunk_nonce(std::uint64_t number, bool last) {
   return out;
 }
 
-// Base64 as age writes it: without padding, and one text only for the same bytes.
+// Base64 as age writes it: canonical and without padding.
 std::string unpadded_base64(std::string_view bytes) {
   std::string out = base64_encode(bytes);
   out.resize(std::min(out.size(), out.find('=')));
@@ -195,7 +195,7 @@ Result<Header> parse_header(std::string_view text) {
                          stanza.find_first_not_of("0123456789") == std::string_view::npos;
   if (!is_number) return damaged;
   for (const char digit : stanza) h.work = h.work * 10 + (digit - '0');
-  if (h.work > kMaxAgeWork) {
+  if (h.work > kMaxAgeWorkFactor) {
     return Error{Code::invalid, "decrypting the file would require more than 1 GiB of memory"};
   }
   SKIFF_TRY(h.wrapped, from_unpadded_base64(rest, kFileKeyLength + kTagLength));
@@ -257,20 +257,20 @@ AgeDecryptor::AgeDecryptor(std::string passphrase) : passphrase_(std::move(passp
 AgeDecryptor::~AgeDecryptor() { OPENSSL_cleanse(passphrase_.data(), passphrase_.size()); }
 
 Result<bool> AgeDecryptor::read_header() {
-  const std::string_view begin = std::string_view(rest_).substr(0, kAgeMagic.size());
+  const std::string_view begin = std::string_view(buffer_).substr(0, kAgeMagic.size());
   if (begin != kAgeMagic.substr(0, begin.size())) {
     return Error{Code::invalid, "not a passphrase-encrypted age file"};
   }
-  const std::size_t footer = rest_.find("\n" + std::string(kFooter));
-  const std::size_t end = footer == std::string::npos ? footer : rest_.find('\n', footer + 1);
-  if (end == std::string::npos || rest_.size() < end + 1 + kPayloadNonceLength) {
-    if (rest_.size() <= kMaxHeaderLength) return false;
+  const std::size_t footer = buffer_.find("\n" + std::string(kFooter));
+  const std::size_t end = footer == std::string::npos ? footer : buffer_.find('\n', footer + 1);
+  if (end == std::string::npos || buffer_.size() < end + 1 + kPayloadNonceLength) {
+    if (buffer_.size() <= kMaxHeaderLength) return false;
     return Error{Code::invalid, "the encrypted file's header is corrupt"};
   }
-  SKIFF_TRY(const Header header, parse_header(std::string_view(rest_).substr(0, end)));
+  SKIFF_TRY(const Header header, parse_header(std::string_view(buffer_).substr(0, end)));
   const Secret wrapping(derive_scrypt(passphrase_, header.salt, header.work));
   Secret file_key("");
-  if (!Cipher(wrapping, false).open(Nonce{}, header.wrapped, file_key.text)) {
+  if (!Cipher(wrapping, false).decrypt(Nonce{}, header.wrapped, file_key.text)) {
     return Error{Code::unauthorized, "incorrect passphrase"};
   }
   const Secret mac_key(hkdf_sha256(file_key, "", "header"));
@@ -280,9 +280,9 @@ Result<bool> AgeDecryptor::read_header() {
     return Error{Code::invalid, "the encrypted file's header was altered"};
   }
   const Secret payload(
-      hkdf_sha256(file_key, rest_.substr(end + 1, kPayloadNonceLength), "payload"));
+      hkdf_sha256(file_key, buffer_.substr(end + 1, kPayloadNonceLength), "payload"));
   stream_ = std::make_unique<Stream>(Stream{Cipher(payload, false)});
-  rest_.erase(0, end + 1 + kPayloadNonceLength);
+  buffer_.erase(0, end + 1 + kPayloadNonceLength);
   return true;
 }
 
@@ -291,20 +291,20 @@ Result<std::string> AgeDecryptor::add(std::string_view bytes) {
   while (!bytes.empty()) {
     // Buffer at most one chunk, regardless of the input size.
     const std::size_t n = std::min(bytes.size(), kChunkBytes);
-    rest_ += bytes.substr(0, n);
+    buffer_ += bytes.substr(0, n);
     bytes.remove_prefix(n);
     if (!stream_) {
       SKIFF_TRY(const bool ready, read_header());
       if (!ready) continue;
     }
-    while (rest_.size() > kChunkBytes + kTagLength) {
+    while (buffer_.size() > kChunkBytes + kTagLength) {
       std::string text;
-      const std::string_view chunk = std::string_view(rest_).substr(0, kChunkBytes + kTagLength);
-      if (!stream_->cipher.open(chunk_nonce(stream_->number++, false), chunk, text)) {
+      const std::string_view chunk = std::string_view(buffer_).substr(0, kChunkBytes + kTagLength);
+      if (!stream_->cipher.decrypt(chunk_nonce(stream_->number++, false), chunk, text)) {
         return Error{Code::invalid, "the encrypted file was altered or is corrupt"};
       }
       out += text;
-      rest_.erase(0, kChunkBytes + kTagLength);
+      buffer_.erase(0, kChunkBytes + kTagLength);
     }
   }
   return out;
@@ -314,17 +314,17 @@ Result<std::string> AgeDecryptor::finish() {
   const Error truncated{Code::invalid,
                         "the encrypted file is truncated: copy it again, or use another one"};
   if (!stream_) {
-    if (rest_.empty()) return Error{Code::invalid, "the encrypted file is empty"};
+    if (buffer_.empty()) return Error{Code::invalid, "the encrypted file is empty"};
     SKIFF_TRY(const bool ready, read_header());
     if (!ready) return truncated;
   }
   std::string text;
-  if (stream_->cipher.open(chunk_nonce(stream_->number, true), rest_, text)) {
+  if (stream_->cipher.decrypt(chunk_nonce(stream_->number, true), buffer_, text)) {
     // Only an empty file has an empty chunk.
     if (!text.empty() || stream_->number == 0) return text;
     return Error{Code::invalid, "the encrypted file was altered or is corrupt"};
   }
-  if (stream_->cipher.open(chunk_nonce(stream_->number, false), rest_, text)) return truncated;
+  if (stream_->cipher.decrypt(chunk_nonce(stream_->number, false), buffer_, text)) return truncated;
   return Error{Code::invalid, "the encrypted file is truncated or was altered: use another one"};
 }
 

@@ -12,7 +12,7 @@ namespace skiff::pki {
 
 Result<void> save_key_pair(const std::string& directory, const std::string& name,
                            const KeyPair& pair) {
-  // The key first: a certificate without its key is what a crash must not leave behind.
+  // The key is written first, so that a crash cannot leave a certificate without its key.
   SKIFF_CHECK(files::write_private(directory + "/" + name + ".key", pair.key_pem));
   return files::write_public(directory + "/" + name + ".crt", pair.certificate_pem);
 }

@@ -54,7 +54,7 @@ std::vector<std::string_view> pem_blocks(std::string_view pem);
 std::size_t coordinate_size(const EVP_PKEY* key);
 // A parameter of `key` as big-endian bytes, padded to `size` unless that is 0.
 std::string key_parameter(const EVP_PKEY* key, const char* name, std::size_t size = 0);
-// No terminal is asked for a pass phrase.
+// A PEM password callback that fails, so that OpenSSL does not prompt on the terminal.
 int no_pass_phrase(char* buffer, int size, int writing, void* arg);
 
 inline const unsigned char* octets(std::string_view text) {

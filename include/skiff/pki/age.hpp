@@ -21,7 +21,7 @@ inline constexpr std::string_view kAgeMagic = "age-encryption.org/v1\n";
 
 // log2 of scrypt's N: each step doubles time and memory (1 KiB for each of N).
 inline constexpr int kAgeWorkFactor = 16;
-inline constexpr int kMaxAgeWork = 20;  // limit when decrypting: 1 GiB
+inline constexpr int kMaxAgeWorkFactor = 20;  // limit when decrypting: 1 GiB
 
 // A streaming encryptor. The caller must write all returned bytes in order.
 class AgeEncryptor {
@@ -63,7 +63,7 @@ class AgeDecryptor {
 
   std::string passphrase_;
   std::unique_ptr<Stream> stream_;  // null until the header was read
-  std::string rest_;
+  std::string buffer_;
 };
 
 }  // namespace skiff::pki

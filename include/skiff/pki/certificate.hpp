@@ -135,8 +135,8 @@ enum class Purpose : std::uint8_t { any, server, client };
 Result<void> verify_chain(std::string_view chain_pem, std::string_view ca_pem, WallTime when,
                           Purpose purpose = Purpose::any, int max_depth = 100);
 
-// Returns `clock`, unless it is earlier than a time known to have passed: the start of one of our
-// own certificates (whose not_before is already backdated by an hour).
+// Returns `clock`, unless it is earlier than a time known to have passed: the start of a CA's
+// validity period, for example.
 inline WallTime plausible_time(WallTime clock, WallTime known_past) {
   return clock < known_past ? known_past : clock;
 }

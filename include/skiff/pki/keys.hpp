@@ -65,7 +65,7 @@ std::string to_hex(std::string_view bytes);
 // Constant-time comparison, for tokens and passwords.
 bool constant_time_equal(std::string_view a, std::string_view b) noexcept;
 
-// `bytes` random bytes as lower-case hex: bootstrap and static tokens.
+// `bytes` random bytes as lower-case hex.
 std::string random_token(Random& random, std::size_t bytes = 16);
 
 // A JSON Web Token (RFC 7519) in compact form, signed with the key's algorithm (RS256, ES256,

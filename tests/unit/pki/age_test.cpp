@@ -23,7 +23,7 @@ std::string encrypt(std::string_view text, std::size_t step = 10'000) {
   return out + encryptor.finish();
 }
 
-Result<std::string> open(std::string_view encrypted, std::string passphrase = "correct horse",
+Result<std::string> decrypt(std::string_view encrypted, std::string passphrase = "correct horse",
                          std::size_t step = 7'777) {
   AgeDecryptor opener(std::move(passphrase));
   std::string out;
@@ -49,10 +49,10 @@ TEST_CASE("age encryption round-trips at any length") {
     INFO(size);
     const std::string text = text_of(size);
     const std::string encrypted = encrypt(text);
-    const auto back = open(encrypted);
+    const auto back = decrypt(encrypted);
     REQUIRE(back.has_value());
     CHECK(*back == text);
-    CHECK(*open(encrypted, "correct horse", 1 << 20) == text);
+    CHECK(*decrypt(encrypted, "correct horse", 1 << 20) == text);
     CHECK(encrypted == encrypt(text, 1 << 20));
   }
 }
@@ -64,7 +64,7 @@ TEST_CASE("files encrypted by age can be decrypted") {
       "OXcvUWVsU1JrQlowcXgxSlJRM2cxN1F6c3FUVDgwYzhTTlBna0k3Q00KLS0tIEpMbGNscGl6NzZVaDU1"
       "SFdsa1lNNU9Xd0F5eWhlNk0zOEtFNEJLTVlyRkUKfdTNFmDxt3ztxLveLVvdZ1qGtrSoTCtdloVNTLmM"
       "PzYFm7IXoUXrcCqkbNyR3h7h2i0mq54=";
-  const auto opened = open(base64_decode(kFile).value());
+  const auto opened = decrypt(base64_decode(kFile).value());
   REQUIRE(opened.has_value());
   CHECK(*opened == "sealed by age itself\n");
 }
@@ -99,7 +99,7 @@ class VectorRandom final : public Random {
 
 // The payload vectors are encrypted to a public key, which skiff does not support, so replace the
 // header with one that wraps the same file key with a passphrase.
-void give_passphrase(Vector& vector) {
+void rewrap_with_passphrase(Vector& vector) {
   constexpr std::size_t kNonce = 16;
   vector.passphrase = "passphrase";
   VectorRandom random;
@@ -115,8 +115,8 @@ TEST_CASE("age's test vectors") {
   for (std::string line; std::getline(in, line);) {
     if (line.starts_with('#')) continue;
     Vector vector(line);
-    if (vector.passphrase == "-") give_passphrase(vector);
-    const auto opened = open(vector.file, vector.passphrase);
+    if (vector.passphrase == "-") rewrap_with_passphrase(vector);
+    const auto opened = decrypt(vector.file, vector.passphrase);
     INFO(vector.name);
     CHECK(opened.has_value() == (vector.expect == "success"));
     if (opened) CHECK(sha256_hex(*opened) == vector.hash);
@@ -126,7 +126,7 @@ TEST_CASE("age's test vectors") {
 }
 
 TEST_CASE("a wrong passphrase fails") {
-  const auto opened = open(encrypt("text"), "correct house");
+  const auto opened = decrypt(encrypt("text"), "correct house");
   REQUIRE_FALSE(opened.has_value());
   CHECK(opened.error().code == Code::unauthorized);
 }
@@ -138,9 +138,9 @@ TEST_CASE("truncated files are rejected") {
        {std::size_t{0}, std::size_t{10}, std::size_t{60}, header - 1, header, header + 1,
         header + 65'552, header + 65'553, encrypted.size() - 1}) {
     INFO(left);
-    CHECK_FALSE(open(std::string_view(encrypted).substr(0, left)).has_value());
+    CHECK_FALSE(decrypt(std::string_view(encrypted).substr(0, left)).has_value());
   }
-  const auto at_a_border = open(std::string_view(encrypted).substr(0, header + 65'552));
+  const auto at_a_border = decrypt(std::string_view(encrypted).substr(0, header + 65'552));
   CHECK(at_a_border.error().message.find("truncated") != std::string::npos);
 }
 
@@ -151,18 +151,18 @@ TEST_CASE("modified, reordered or extended files are rejected") {
     std::string other = encrypted;
     other[at] = static_cast<char>(other[at] ^ 1);
     INFO(at);
-    CHECK_FALSE(open(other).has_value());
+    CHECK_FALSE(decrypt(other).has_value());
   }
-  CHECK_FALSE(open(encrypted + "x").has_value());
+  CHECK_FALSE(decrypt(encrypted + "x").has_value());
   std::string swapped = encrypted;
   std::swap_ranges(swapped.begin() + static_cast<std::ptrdiff_t>(header),
                    swapped.begin() + static_cast<std::ptrdiff_t>(header + 65'552),
                    swapped.begin() + static_cast<std::ptrdiff_t>(header + 65'552));
-  CHECK_FALSE(open(swapped).has_value());
+  CHECK_FALSE(decrypt(swapped).has_value());
 }
 
 TEST_CASE("excessive or unsupported headers are rejected") {
-  const auto problem = [](std::string_view text) { return open(text).error().message; };
+  const auto problem = [](std::string_view text) { return decrypt(text).error().message; };
   const std::string rest = "\nAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA\n--- " +
                            std::string(43, 'A') + "\n" + std::string(40, 'x');
   const std::string salt = "age-encryption.org/v1\n-> scrypt AAAAAAAAAAAAAAAAAAAAAA ";
