@@ -269,8 +269,9 @@ std::set<std::string> Worker::sandbox_ids() const {
 }
 
 Task<Result<void>> Worker::open_network(netlink::Ranges ranges) {
-  const bool inside = std::ranges::all_of(
-      ranges.list, [this](const auto& range) { return addresses_.cluster.contains(range.address); });
+  const bool inside = std::ranges::all_of(ranges.list, [this](const auto& range) {
+    return addresses_.cluster.contains(range.address);
+  });
   if (!inside || ranges.list.size() != addresses_.cluster.list.size()) {
     log::warn("agent",
               "the node's pod CIDRs do not match --cluster-cidr; delete the Node and restart to "

@@ -164,7 +164,8 @@ Task<void> race(Task<void> one, Task<void> other) {
   const std::exception_ptr second = order[0] == 0 ? other_error : one_error;
   if (first && failure_message(first)) std::rethrow_exception(unwrap_exception(first));
   // An I/O error in the cancelled branch is an effect of the cancellation.
-  if (second && (first || !is_system_error(second))) std::rethrow_exception(unwrap_exception(second));
+  if (second && (first || !is_system_error(second)))
+    std::rethrow_exception(unwrap_exception(second));
 }
 
 BlockingPool::BlockingPool(std::size_t threads) {

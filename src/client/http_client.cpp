@@ -271,7 +271,7 @@ struct HttpClient::State {
   }
 
   Task<Result<ObjectPtr>> call_for_object(http::Method method, std::string url, std::string body,
-                                      std::string content_type) {
+                                          std::string content_type) {
     SKIFF_CO_TRY(std::string response,
                  co_await call(method, std::move(url), std::move(body), std::move(content_type)));
     co_return parse_object(std::move(response));
@@ -344,23 +344,23 @@ Task<Result<ObjectPtr>> HttpClient::create(Ref ref, Value object, WriteOptions o
   // A subresource (binding, eviction) is posted below its object, an object to its collection.
   if (ref.subresource.empty()) ref.name.clear();
   return state_->call_for_object(http::Method::post, with_query(ref, query_of(options)),
-                             api::to_json(object), "application/json");
+                                 api::to_json(object), "application/json");
 }
 
 Task<Result<ObjectPtr>> HttpClient::update(Ref ref, Value object, WriteOptions options) {
   return state_->call_for_object(http::Method::put, with_query(ref.of(object), query_of(options)),
-                             api::to_json(object), "application/json");
+                                 api::to_json(object), "application/json");
 }
 
 Task<Result<ObjectPtr>> HttpClient::patch(Ref ref, api::PatchType type, Value patch,
                                           WriteOptions options) {
   return state_->call_for_object(http::Method::patch, with_query(ref, query_of(options)),
-                             api::to_json(patch), std::string(media_type(type)));
+                                 api::to_json(patch), std::string(media_type(type)));
 }
 
 Task<Result<ObjectPtr>> HttpClient::remove(Ref ref, DeleteOptions options) {
   return state_->call_for_object(http::Method::delete_, path_of(ref), body_of(options),
-                             "application/json");
+                                 "application/json");
 }
 
 namespace {

@@ -52,7 +52,9 @@ KeyLimiter::Decision KeyLimiter::record(const api::NamespacedName& key, const Re
   Entry& e = entries_[key];
   e.total_refilled = std::max(e.total_refilled, now) + (reconcile.wrote ? kWriteCost : kReadCost);
   if (const std::optional<std::uint64_t> fingerprint = reconcile.fingerprint) {
-    const auto same_target = [&](std::uint64_t other) { return other >> 32U == *fingerprint >> 32U; };
+    const auto same_target = [&](std::uint64_t other) {
+      return other >> 32U == *fingerprint >> 32U;
+    };
     const auto previous = std::find_if(e.fingerprints.rbegin(), e.fingerprints.rend(), same_target);
     const bool repeated = previous != e.fingerprints.rend() && *previous == *fingerprint;
     const bool is_new = std::erase(e.fingerprints, *fingerprint) == 0;
@@ -68,7 +70,8 @@ KeyLimiter::Decision KeyLimiter::record(const api::NamespacedName& key, const Re
   }
 
   Decision decision;
-  decision.delay_requeue = e.immediate_since && now - *e.immediate_since >= kMaxImmediateRequeuePeriod;
+  decision.delay_requeue =
+      e.immediate_since && now - *e.immediate_since >= kMaxImmediateRequeuePeriod;
   if (e.reported && now - *e.reported < kReportPeriod) return decision;
   if (e.repeats_refilled - now > kRepeatBurst) {
     decision.cause = "the same change is written repeatedly; another client may be reverting it";

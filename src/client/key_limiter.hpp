@@ -24,9 +24,9 @@ std::uint64_t write_fingerprint(std::string_view resource, const api::Object& ta
 class KeyLimiter {
  public:
   struct Reconcile {
-    bool wrote = false;                    // or failed, perhaps after a write
+    bool wrote = false;                        // or failed, perhaps after a write
     std::optional<std::uint64_t> fingerprint;  // write_fingerprint() of the writes
-    bool immediate_requeue = false;        // without a write
+    bool immediate_requeue = false;            // without a write
   };
   struct Decision {
     bool delay_requeue = false;   // the requeue time has not advanced for a while

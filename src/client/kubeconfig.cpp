@@ -27,7 +27,8 @@ Result<std::string> data_or_file(const std::string& field, const std::string& in
   return files::read(dir / file);
 }
 
-Result<void> read_user(api::clientcmdv1::AuthInfo user, const std::filesystem::path& dir, ClusterAccess& out) {
+Result<void> read_user(api::clientcmdv1::AuthInfo user, const std::filesystem::path& dir,
+                       ClusterAccess& out) {
   const std::pair<const char*, bool> unsupported[] = {{"exec", user.has_exec()},
                                                       {"auth-provider", user.has_auth_provider()},
                                                       {"username", user.has_username()}};
@@ -38,8 +39,11 @@ Result<void> read_user(api::clientcmdv1::AuthInfo user, const std::filesystem::p
                        "\", which skiff does not support; use a client certificate or a token"};
     }
   }
-  SKIFF_TRY(out.tls.identity.certificate_pem, data_or_file("client-certificate", user.client_certificate_data(), user.client_certificate(), dir));
-  SKIFF_TRY(out.tls.identity.key_pem, data_or_file("client-key", user.client_key_data(), user.client_key(), dir));
+  SKIFF_TRY(out.tls.identity.certificate_pem,
+            data_or_file("client-certificate", user.client_certificate_data(),
+                         user.client_certificate(), dir));
+  SKIFF_TRY(out.tls.identity.key_pem,
+            data_or_file("client-key", user.client_key_data(), user.client_key(), dir));
   out.token = user.token();
   const std::string& token_file = user.token_file();
   if (out.token.empty() && !token_file.empty()) {
@@ -75,9 +79,10 @@ Result<ClusterAccess> read_config(const std::string& path, const std::string& co
   }
   out.tls.insecure_skip_verify = cluster.insecure_skip_tls_verify();
   out.tls.server_name = cluster.tls_server_name();
-  SKIFF_TRY(out.tls.ca_pem, data_or_file("certificate-authority", cluster.certificate_authority_data(), cluster.certificate_authority(), dir));
-  SKIFF_CHECK(
-      read_user(find_named(config.users(), context.user()).user(), dir, out));
+  SKIFF_TRY(out.tls.ca_pem,
+            data_or_file("certificate-authority", cluster.certificate_authority_data(),
+                         cluster.certificate_authority(), dir));
+  SKIFF_CHECK(read_user(find_named(config.users(), context.user()).user(), dir, out));
   const std::string& ns = context.namespace_();
   if (!ns.empty()) out.ns = ns;
   return out;

@@ -337,7 +337,8 @@ Task<Result<api::Value>> run_prune(Env env, Arguments args) {
 }
 
 // Returns the path of the archive to import. `directory` is where a temporary one may be created.
-Result<std::string> prepare_archive(Arguments& args, ImageSpool& spool, const std::string& directory) {
+Result<std::string> prepare_archive(Arguments& args, ImageSpool& spool,
+                                    const std::string& directory) {
   const std::string& source = args.positional[1];
   if (args.positional[0] == "load") {
     const auto reference = runtime::ImageReference::parse(source);

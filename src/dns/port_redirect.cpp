@@ -30,7 +30,7 @@ netlink::Bytes address_bytes(const netlink::IpAddress& address) {
 }
 
 nft::Rule match_original_port(const PortRewrite& rewrite, const netlink::IpAddress& address,
-                          std::uint8_t protocol) {
+                              std::uint8_t protocol) {
   const nft::Reg r{0};
   nft::Rule rule;
   rule.payload(nft::Base::network, rewrite.address_offset, nft::ip_header(address.v6).size, r)

@@ -24,8 +24,7 @@ constexpr Duration kCheckTimeout = 1s;
 
 RpcError unreachable(const Error& error) {
   if (error.code == Code::too_large) return {error};
-  const bool is_auth_error =
-      error.code == Code::unauthorized;  // a certificate error is permanent
+  const bool is_auth_error = error.code == Code::unauthorized;  // a certificate error is permanent
   return {Error{is_auth_error ? Code::unauthorized : Code::unavailable, error.message},
           !is_auth_error};
 }
@@ -176,7 +175,8 @@ Task<void> Gateway::fail_over_if_unhealthy(std::size_t endpoint) {
 Task<void> Gateway::wait_for_failure(std::size_t endpoint) {
   for (const std::uint64_t before = failures_[endpoint]; failures_[endpoint] == before;) {
     co_await race(env_.clock->sleep_for(kSlowResponse), endpoint_changed_.wait());
-    if (failures_[endpoint] == before && !checking_.locked()) co_await fail_over_if_unhealthy(endpoint);
+    if (failures_[endpoint] == before && !checking_.locked())
+      co_await fail_over_if_unhealthy(endpoint);
   }
 }
 

@@ -53,7 +53,8 @@ Result<KeyPair> load_or_issue(const Env& env, const CertificateAuthority& ca,
 }
 
 // Each server has its own front proxy CA and publishes it at startup, so it can be replaced.
-Result<CertificateAuthority> load_or_create_front_proxy_ca(const Env& env, const std::string& directory) {
+Result<CertificateAuthority> load_or_create_front_proxy_ca(const Env& env,
+                                                           const std::string& directory) {
   const auto load = [&] {
     return CertificateAuthority::load_or_create(*env.clock, *env.random, directory,
                                                 "front-proxy-ca", "skiff-front-proxy-ca");

@@ -43,7 +43,8 @@ Result<etcd::EtcdOptions> etcd_options(const process::ServerOptions& options, st
             read_flag_file(options.datastore_cert, "--datastore-certfile"));
   SKIFF_TRY(o.tls.identity.key_pem, read_flag_file(options.datastore_key, "--datastore-keyfile"));
   o.user = options.datastore_user;
-  SKIFF_TRY(o.password, read_flag_file(options.datastore_password_file, "--datastore-password-file"));
+  SKIFF_TRY(o.password,
+            read_flag_file(options.datastore_password_file, "--datastore-password-file"));
   // Editors append a newline.
   while (!o.password.empty() && (o.password.back() == '\n' || o.password.back() == '\r')) {
     o.password.pop_back();

@@ -59,7 +59,7 @@ bool is_derived(const api::Resource& resource, const api::Value& doc) {
 
 // One line for each stored object that `target` could not serve as it is.
 Result<std::vector<std::string>> find_unsupported_objects(const store::Store& store,
-                                                const api::Emulation& target) {
+                                                          const api::Emulation& target) {
   const api::UnsupportedFields unsupported(target);
   std::vector<std::string> out;
   for (const api::Resource& resource : api::resources()) {

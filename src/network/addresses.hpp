@@ -38,7 +38,8 @@ class AddressPool {
 };
 
 inline constexpr std::string_view kHostInterfacePrefix = "skf";
-// The name of a pod's host-side veth: kHostInterfacePrefix and twelve hex digits of a hash of the pod's id.
+// The name of a pod's host-side veth: kHostInterfacePrefix and twelve hex digits of a hash of the
+// pod's id.
 std::string host_interface(std::string_view pod_id);
 // Derives a locally administered MAC from the address, so that neighbor caches stay valid when the
 // address is reused.

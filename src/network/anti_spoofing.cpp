@@ -148,7 +148,8 @@ nft::Batch anti_spoofing_table(const std::vector<Port>& ports) {
   batch.add_rule("output",
                  icmpv6(kRedirect, kRedirect)
                      .meta(Meta::oifname, Reg{0})
-                     .compare(Compare::eq, Reg{0}, Bytes(kHostInterfacePrefix.begin(), kHostInterfacePrefix.end()))
+                     .compare(Compare::eq, Reg{0},
+                              Bytes(kHostInterfacePrefix.begin(), kHostInterfacePrefix.end()))
                      .verdict(kDrop)
                      .comment("pods must not be redirected to a direct path"));
   for (const Port& port : ports) write_port(batch, port, true);

@@ -128,7 +128,8 @@ Result<void> route_to_bridge(netlink::Route& route, int bridge, const Prefix& ra
 
 bool is_host_interface_name(const std::string& name) {
   return name.starts_with(kHostInterfacePrefix) && name.size() == host_interface("").size() &&
-         name.find_first_not_of("0123456789abcdef", kHostInterfacePrefix.size()) == std::string::npos;
+         name.find_first_not_of("0123456789abcdef", kHostInterfacePrefix.size()) ==
+             std::string::npos;
 }
 
 Result<std::vector<VethOwner>> list_attachments(netlink::Route& route) {

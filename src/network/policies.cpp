@@ -195,8 +195,9 @@ struct PolicyController::State {
       mark_dirty();
     });
     const TypedInformer<Node> nodes(factory);
-    nodes.add_handler(
-        [this](const Ptr<Node>& before, const Ptr<Node>& now) { update_ingress_proxy_peers(before, now); });
+    nodes.add_handler([this](const Ptr<Node>& before, const Ptr<Node>& now) {
+      update_ingress_proxy_peers(before, now);
+    });
     factory.start(*group);
     co_await nodes.wait_synced();
     co_await namespaces.wait_synced();

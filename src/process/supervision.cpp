@@ -154,7 +154,8 @@ Task<bool> Supervision::publish_quarantine() {
   const std::string text = warnings.empty() ? "" : api::to_json(warnings);
   if ((*node)->annotations()[kQuarantineAnnotation].as_string() == text) co_return true;
   api::Value patch = api::Value::object();
-  api::patch_annotation(api::edit<api::corev1::Node>(patch).metadata(), kQuarantineAnnotation, text);
+  api::patch_annotation(api::edit<api::corev1::Node>(patch).metadata(), kQuarantineAnnotation,
+                        text);
   const auto patched = co_await client_->patch(ref, api::PatchType::merge, std::move(patch));
   co_return patched.has_value();
 }

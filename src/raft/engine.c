@@ -126,7 +126,8 @@ static void copy_message(const struct raft_message* m, struct skiff_message* out
  * in that term before a restart, and standbys may hold entries that never reached its disk. It
  * would then write different entries with the same term and index. Every leadership therefore
  * starts a new term. */
-static void start_leader_term(skiff_engine* e, struct raft_update* update, struct skiff_update* out) {
+static void start_leader_term(skiff_engine* e, struct raft_update* update,
+                              struct skiff_update* out) {
   ++e->raft.current_term;
   e->raft.voted_for = e->raft.id;
   out->hard_state = true;
@@ -264,7 +265,8 @@ static int check(const skiff_engine* e, const struct skiff_message* m) {
   }
 }
 
-static int to_raft_message(skiff_engine* e, const struct skiff_message* m, struct raft_message* out) {
+static int to_raft_message(skiff_engine* e, const struct skiff_message* m,
+                           struct raft_message* out) {
   memset(out, 0, sizeof *out);
   out->type = (enum raft_message_type)m->type;
   out->server_id = m->peer;
@@ -472,7 +474,8 @@ int skiff_engine_timeout(skiff_engine* e, uint64_t now, struct skiff_update* out
    * previous one, and their next entry then waits for a heartbeat. If the two timeouts are less
    * than a heartbeat apart, no response was due, so the period before counts too. */
   const uint64_t heartbeat = e->raft.heartbeat_timeout;
-  const bool early = e->raft.state == RAFT_LEADER && now < timer_start + heartbeat && timer_start > heartbeat;
+  const bool early =
+      e->raft.state == RAFT_LEADER && now < timer_start + heartbeat && timer_start > heartbeat;
   if (early) e->raft.election_timer_start = timer_start - heartbeat;
   const int rv = step(e, now, &event, out);
   if (early && e->raft.state == RAFT_LEADER) e->raft.election_timer_start = timer_start;

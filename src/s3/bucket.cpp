@@ -129,7 +129,8 @@ Task<Result<http::ClientResponse>> Bucket::perform(Call call) {
       const bool again = co_await wait_before_retry(attempt);
       if (again) continue;
     }
-    if (response) co_return error_from_response(response->status, response->body, object_url.to_string());
+    if (response)
+      co_return error_from_response(response->status, response->body, object_url.to_string());
     Error error = annotate(response.error(), object_url.to_string());
     if (error.code == Code::unauthorized) error.message += " (see --s3-endpoint-ca)";
     co_return error;

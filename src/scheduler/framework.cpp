@@ -79,7 +79,7 @@ Result<Framework> Framework::make(const Profile& profile, const Storage* storage
       const api::Value& configured = args != profile.args.end() ? args->second : none;
       const auto custom = out_of_tree.find(use.name);
       auto plugin = custom != out_of_tree.end() ? custom->second(configured)
-                                             : plugins::make(use.name, configured, storage);
+                                                : plugins::make(use.name, configured, storage);
       if (!plugin) return annotate(plugin.error(), profile.scheduler_name + ": " + use.name);
       if (*plugin == nullptr) continue;  // built into the scheduler
       (*plugin)->set_slot(out.plugins_.size());

@@ -20,7 +20,8 @@ ScheduleResult Scheduler::Impl::schedule_pod(ProfileState& profile, const PodInf
 Task<Result<ScheduleResult>> Scheduler::Impl::schedule_suspending(ProfileState* profile,
                                                                   PodInfoPtr pod) {
   const std::uint64_t tie_breaker = env_.random->next();
-  if (devices_.needs_devices(*pod)) SKIFF_CO_CHECK(co_await search_devices(profile, pod, tie_breaker));
+  if (devices_.needs_devices(*pod))
+    SKIFF_CO_CHECK(co_await search_devices(profile, pod, tie_breaker));
   if (!uses_extenders(*pod)) co_return schedule_pod(*profile, pod, tie_breaker);
   co_return co_await schedule_with_extenders(profile, pod, tie_breaker);
 }
@@ -31,7 +32,8 @@ Task<Result<void>> Scheduler::Impl::search_devices(ProfileState* profile, PodInf
   const std::shared_ptr<DeviceAttempt> attempt = devices_.begin_attempt(*pod);
   attempt->set_postponing(true);
   for (;;) {
-    if (const NodeInfo* nominated_node = snapshot_.find(pod->nominated_node)) attempt->search(*pod, *nominated_node);
+    if (const NodeInfo* nominated_node = snapshot_.find(pod->nominated_node))
+      attempt->search(*pod, *nominated_node);
     const FilterOutcome found = profile->cycles->cycle_for(pod).find_nodes_that_fit(tie_breaker);
     if (found.feasible.empty() && pod->can_preempt &&
         profile->framework.uses_default_preemption()) {

@@ -33,7 +33,9 @@ struct SchedulerTimes {
     in >> t.ran >> t.queued;
     return {t.ran / 1e6, t.queued / 1e6};
   }
-  SchedulerTimes operator-(const SchedulerTimes& o) const { return {ran - o.ran, queued - o.queued}; }
+  SchedulerTimes operator-(const SchedulerTimes& o) const {
+    return {ran - o.ran, queued - o.queued};
+  }
 };
 
 // The log's writer thread, and its compaction and reader thread.
@@ -47,7 +49,8 @@ struct AllSchedulerTimes {
   SchedulerTimes side;
 
   static AllSchedulerTimes of(const Threads& t) {
-    return {SchedulerTimes::of(::gettid()), SchedulerTimes::of(t.writer), SchedulerTimes::of(t.side)};
+    return {SchedulerTimes::of(::gettid()), SchedulerTimes::of(t.writer),
+            SchedulerTimes::of(t.side)};
   }
 };
 
@@ -55,10 +58,10 @@ struct AllSchedulerTimes {
 struct Wait {
   TimePoint begin;
   TimePoint end;
-  double sync = 0;    // the duration of its own sync
+  double sync = 0;           // the duration of its own sync
   double concurrent_io = 0;  // how long the log's other thread used the disk during that sync
-  double extra_kb = 0;    // KB of other writes that the sync flushed
-  double others = 0;  // waiting for a CPU used by another program
+  double extra_kb = 0;       // KB of other writes that the sync flushed
+  double others = 0;         // waiting for a CPU used by another program
 
   double all() const { return ms_between(begin, end); }
   // The part of the sync that the log may have caused: a disk writes at least 100 KB a millisecond.

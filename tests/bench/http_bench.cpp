@@ -128,7 +128,7 @@ struct Counter {
 };
 
 Task<void> send_requests(Client& client, Clock& clock, std::string url, TimePoint end,
-                        Counter& counter) {
+                         Counter& counter) {
   while (clock.now() < end) {
     ClientRequest request;
     request.url = url;
@@ -183,7 +183,7 @@ Task<void> small_requests(Loop& loop, std::string base, int connections, int sec
   for (int i = 0; i < connections; ++i) {
     group.spawn("ask",
                 send_requests(client, loop.clock, base + "/api/v1/namespaces/default/pods/web-1",
-                             start + std::chrono::seconds(seconds), counter));
+                              start + std::chrono::seconds(seconds), counter));
   }
   co_await group.join();
   const double took = seconds_since(loop.clock, start);

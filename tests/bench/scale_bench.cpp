@@ -94,11 +94,12 @@ struct Measured {
   double pod_us = 0;   // CPU time until one pod runs and is counted
   double pods_a_second = 0;
   double node_failure_s = 0;  // CPU time until all nodes and pods are marked unreachable
-  double max_ms = 0;     // the highest request latency meanwhile
+  double max_ms = 0;          // the highest request latency meanwhile
 };
 
 // All nodes at once, as when a switch dies.
-void fail_all_nodes(simulated::Cluster& cluster, Counts& counts, std::int64_t nodes, Measured& out) {
+void fail_all_nodes(simulated::Cluster& cluster, Counts& counts, std::int64_t nodes,
+                    Measured& out) {
   const double start = processor_seconds();
   std::vector<client::Write> writes(static_cast<std::size_t>(nodes));
   for (std::int64_t i = 0; i < nodes; ++i) {

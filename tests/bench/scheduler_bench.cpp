@@ -123,7 +123,8 @@ class Cluster {
     co_await write(std::move(writes));
   }
 
-  Task<std::pair<double, double>> schedule_all(const Load* load, std::int64_t nodes, std::int64_t pods) {
+  Task<std::pair<double, double>> schedule_all(const Load* load, std::int64_t nodes,
+                                               std::int64_t pods) {
     store::StoreOptions store_options;
     auto opened = co_await store::Store::open(env_, store::make_memory_log(), store_options);
     const std::unique_ptr<store::Store> store = std::move(opened.value());

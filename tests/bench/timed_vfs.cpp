@@ -44,17 +44,17 @@ int TimedVfs::open(sqlite3_vfs* vfs, const char* path, sqlite3_file* file, int f
       .xWrite =
           [](sqlite3_file* f, const void* from, int n, sqlite3_int64 at) {
             return record(f, DiskCall::Kind::write, n,
-                        [&](auto& io, auto* real) { return io.xWrite(real, from, n, at); });
+                          [&](auto& io, auto* real) { return io.xWrite(real, from, n, at); });
           },
       .xTruncate =
           [](sqlite3_file* f, sqlite3_int64 size) {
             return record(f, DiskCall::Kind::truncate, 0,
-                        [&](auto& io, auto* real) { return io.xTruncate(real, size); });
+                          [&](auto& io, auto* real) { return io.xTruncate(real, size); });
           },
       .xSync =
           [](sqlite3_file* f, int how) {
             return record(f, DiskCall::Kind::sync, 0,
-                        [&](auto& io, auto* real) { return io.xSync(real, how); });
+                          [&](auto& io, auto* real) { return io.xSync(real, how); });
           },
       .xFileSize = [](sqlite3_file* f,
                       sqlite3_int64* n) { return File::io(f).xFileSize(File::below(f), n); },

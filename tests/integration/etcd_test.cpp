@@ -152,7 +152,8 @@ TEST_CASE("a server that misses a restore of etcd reloads its state") {
   SECTION("its newest record is a deletion") { erase = true; }
   EtcdFixture fixture;
   EtcdProcess restored;  // on another port, until it has passed the revision of `absent`
-  const std::string data = fixture.etcd.directory() + "/data", backup = restored.directory() + "/data";
+  const std::string data = fixture.etcd.directory() + "/data",
+                    backup = restored.directory() + "/data";
   Server& absent = fixture.add();
   Server& restarted = fixture.add(options_for(restored.url()));
   auto body = [&]() -> Task<void> {

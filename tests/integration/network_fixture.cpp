@@ -204,7 +204,7 @@ Answer UdpClient::send_request(const std::string& address, std::uint16_t port, i
 }
 
 std::map<std::string, int> count_responses(const Namespace& from, const std::string& address,
-                                  std::uint16_t port, int times) {
+                                           std::uint16_t port, int times) {
   std::map<std::string, int> count;
   for (int i = 0; i < times; ++i) {
     const auto response = send_request(from, address, port);

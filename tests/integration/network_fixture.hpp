@@ -75,7 +75,7 @@ class UdpClient {
 
 // Returns the number of responses from each server.
 std::map<std::string, int> count_responses(const Namespace& from, const std::string& address,
-                                  std::uint16_t port, int times);
+                                           std::uint16_t port, int times);
 
 // An event loop with the real components. It keeps running while send_request() waits, because the
 // code under test may serve the request.

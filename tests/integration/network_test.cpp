@@ -156,7 +156,8 @@ TEST_CASE("a Service balances across its endpoints", "[services]") {
   SECTION("with one endpoint, a pod reaches itself") {
     c.put_slice("web", {1});
     c.settle();
-    CHECK(lab::count_responses(c.pods[1], "10.43.0.10", 80, 5) == std::map<std::string, int>{{"s1", 5}});
+    CHECK(lab::count_responses(c.pods[1], "10.43.0.10", 80, 5) ==
+          std::map<std::string, int>{{"s1", 5}});
   }
   SECTION("without endpoints, or at another port, connections are refused") {
     for (int i = 0; i < 20; ++i) {
@@ -180,7 +181,8 @@ TEST_CASE("a Service balances across its endpoints", "[services]") {
     std::atomic<std::size_t> seen = 0;
     std::thread load([&] {
       while (!stop) {
-        for (const auto& [name, n] : lab::count_responses(c.client, "10.43.0.10", 80, 20)) count[name] += n;
+        for (const auto& [name, n] : lab::count_responses(c.client, "10.43.0.10", 80, 20))
+          count[name] += n;
         seen = count.size();
       }
     });
@@ -227,7 +229,8 @@ TEST_CASE("a flushed table is rebuilt, and a restart does not interrupt traffic"
   std::map<std::string, int> count;
   std::thread load([&] {
     while (!stop) {
-      for (const auto& [name, n] : lab::count_responses(c.client, "10.43.0.10", 80, 10)) count[name] += n;
+      for (const auto& [name, n] : lab::count_responses(c.client, "10.43.0.10", 80, 10))
+        count[name] += n;
     }
   });
   for (int i = 0; i < 5; ++i) {
@@ -465,10 +468,12 @@ TEST_CASE("services prefer endpoints of the node's zone", "[services]") {
           c.addresses[0], c.addresses[1])));
   zone("here");
   c.settle();
-  CHECK(lab::count_responses(c.client, "10.43.0.9", 80, 10) == std::map<std::string, int>{{"s0", 10}});
+  CHECK(lab::count_responses(c.client, "10.43.0.9", 80, 10) ==
+        std::map<std::string, int>{{"s0", 10}});
   zone("there");
   c.settle();
-  CHECK(lab::count_responses(c.client, "10.43.0.9", 80, 10) == std::map<std::string, int>{{"s1", 10}});
+  CHECK(lab::count_responses(c.client, "10.43.0.9", 80, 10) ==
+        std::map<std::string, int>{{"s1", 10}});
 }
 
 TEST_CASE("host ports", "[services]") {

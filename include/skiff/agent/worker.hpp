@@ -38,8 +38,8 @@ class Worker {
  public:
   // `client` writes as this node. `informer_client`, if given, replaces it for the informers that
   // the components share: Services, EndpointSlices, Nodes and NetworkPolicies. All outlive this.
-  Worker(Env env, const process::ServerOptions& options, WorkerAddresses addresses, client::Client& client,
-         client::Client* informer_client = nullptr);
+  Worker(Env env, const process::ServerOptions& options, WorkerAddresses addresses,
+         client::Client& client, client::Client* informer_client = nullptr);
   ~Worker();
 
   // Creates the enabled components that the host supports, and logs those it does not.

@@ -37,15 +37,17 @@ Result<void> decode_patched(const Type& type, Value& doc, std::vector<std::strin
 std::string go_text(const Value& v);
 
 // Returns the strategic merge patch from `original` to `modified`; an empty object if equal.
-Result<Value> create_strategic_patch(const Type& type, const Value& original, const Value& modified);
+Result<Value> create_strategic_patch(const Type& type, const Value& original,
+                                     const Value& modified);
 // Returns the patch that `kubectl apply` sends: deletions from `original` (last applied) to
 // `modified`, additions and changes from `current` (live) to `modified`. Fields that others own
 // stay untouched.
-Result<Value> create_three_way_strategic_patch(const Type& type, const Value& original, const Value& modified,
-                                  const Value& current);
+Result<Value> create_three_way_strategic_patch(const Type& type, const Value& original,
+                                               const Value& modified, const Value& current);
 
 // JSON Merge Patch equivalents of the above, for kinds without a schema.
 Value create_merge_patch(const Value& original, const Value& modified);
-Value create_three_way_merge_patch(const Value& original, const Value& modified, const Value& current);
+Value create_three_way_merge_patch(const Value& original, const Value& modified,
+                                   const Value& current);
 
 }  // namespace skiff::api

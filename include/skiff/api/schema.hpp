@@ -144,8 +144,7 @@ struct Resource {
 class ResourcePtr {
  public:
   ResourcePtr() = default;
-  ResourcePtr(const Resource* built_in) noexcept
-      : resource_(built_in) {}  // NOLINT: implicit
+  ResourcePtr(const Resource* built_in) noexcept : resource_(built_in) {}  // NOLINT: implicit
   ResourcePtr(const Resource* custom, std::shared_ptr<const void> owner) noexcept
       : resource_(custom), owner_(std::move(owner)) {}
 

@@ -426,8 +426,7 @@ Result<Applied> apply_configuration(const FieldWrite& write, const Value* live,
     }
   }
   if (!conflicts.empty()) return conflict_error(std::move(conflicts));
-  Applied out{std::move(applier->document()),
-              write_managers(std::move(applier->managers()))};
+  Applied out{std::move(applier->document()), write_managers(std::move(applier->managers()))};
   if (is_kubectl) refresh_last_applied(config, out.document);
   return out;
 }

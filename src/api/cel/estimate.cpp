@@ -17,7 +17,7 @@ Range traversal(const Range& size) { return size.times(kTraversal); }
 enum class Cost : std::uint8_t {
   access,          // an authorizer check
   text,            // one traversal of the first argument
-  text_transform,       // the same, with a result of similar length
+  text_transform,  // the same, with a result of similar length
   text_twice,      // one traversal of it and one of the result
   elements,        // one traversal of a list and its strings
   comparison,      // linear in the shorter operand
@@ -25,14 +25,14 @@ enum class Cost : std::uint8_t {
   substring_search,
   argument_text,   // one traversal of the second argument
   argument_items,  // each element of the second argument
-  concatenation,  // of strings and lists
+  concatenation,   // of strings and lists
   replace,
   split,
   join,
   format,
   list_copy,     // copies elements of the first argument
-  list_flatten,     // copies the elements of nested lists
-  list_range,  // the argument gives the length
+  list_flatten,  // copies the elements of nested lists
+  list_range,    // the argument gives the length
   list_pairs,    // compares all pairs of elements
   addresses,     // two IP addresses or prefixes, of which one may have to be parsed
 };

@@ -291,8 +291,7 @@ class Decoder {
   }
 
   // Passes no field, so that errors name the element's type and not the list's.
-  Result<void> element(Kind kind, const Type* type, Value& v,
-                       const PathFrame* frame) {
+  Result<void> element(Kind kind, const Type* type, Value& v, const PathFrame* frame) {
     return value(kind, nullptr, type, v, frame);
   }
 

@@ -19,9 +19,9 @@ inline int plain_bytes_in_word(const char* p) noexcept {
   const std::uint64_t quote = w ^ (kOnes * '"');
   const std::uint64_t backslash = w ^ (kOnes * '\\');
   // Exact up to the first match, which is all that is needed.
-  const std::uint64_t hit =
-      (((w - kOnes * 0x20) & ~w) | w | ((quote - kOnes) & ~quote) | ((backslash - kOnes) & ~backslash)) &
-      kHigh;
+  const std::uint64_t hit = (((w - kOnes * 0x20) & ~w) | w | ((quote - kOnes) & ~quote) |
+                             ((backslash - kOnes) & ~backslash)) &
+                            kHigh;
   return std::countr_zero(hit) / 8;  // 64 / 8 where nothing matches
 }
 

@@ -132,11 +132,12 @@ YamlScalar resolve_yaml(std::string_view text) {
   if (is_one_of(text, {"", "~", "null", "Null", "NULL"})) return {YamlTag::null, Value()};
   const char c = text[0];
   if (std::string_view("yYnNtTfFoO").find(c) != std::string_view::npos) {
-    if (is_one_of(text, {"y", "Y", "yes", "Yes", "YES", "true", "True", "TRUE", "on", "On", "ON"})) {
+    if (is_one_of(text,
+                  {"y", "Y", "yes", "Yes", "YES", "true", "True", "TRUE", "on", "On", "ON"})) {
       return {YamlTag::boolean, true};
     }
     if (is_one_of(text,
-               {"n", "N", "no", "No", "NO", "false", "False", "FALSE", "off", "Off", "OFF"})) {
+                  {"n", "N", "no", "No", "NO", "false", "False", "FALSE", "off", "Off", "OFF"})) {
       return {YamlTag::boolean, false};
     }
     return {YamlTag::string, text};

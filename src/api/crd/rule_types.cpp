@@ -86,10 +86,10 @@ class RuleChecker {
                         "contributed to estimated rule cost total exceeding cost limit for entire "
                         "OpenAPIv3 schema");
     }
-    errors_.forbidden(path,
-                      cost_exceeded_message("x-kubernetes-validations estimated rule cost total for "
-                                          "entire OpenAPIv3 schema",
-                                          total_, kSchemaLimit));
+    errors_.forbidden(
+        path, cost_exceeded_message("x-kubernetes-validations estimated rule cost total for "
+                                    "entire OpenAPIv3 schema",
+                                    total_, kSchemaLimit));
   }
 
  private:
@@ -98,8 +98,8 @@ class RuleChecker {
     if (!has_limit) {
       out.cardinality.reset();
     } else if (out.cardinality) {
-      out.cardinality = product(
-          *out.cardinality, static_cast<std::uint64_t>(std::max<std::int64_t>(limit, 0)));
+      out.cardinality =
+          product(*out.cardinality, static_cast<std::uint64_t>(std::max<std::int64_t>(limit, 0)));
     }
     return out;
   }
@@ -142,7 +142,8 @@ class RuleChecker {
     record_cost(path, cost);
   }
 
-  void check_message_expression(const Path& path, ValidationRule rule, const cel::Variables& variables) {
+  void check_message_expression(const Path& path, ValidationRule rule,
+                                const cel::Variables& variables) {
     const std::string& text = rule.message_expression();
     if (text.empty()) return;
     const auto checked = cel::check(text, variables);
@@ -155,7 +156,7 @@ class RuleChecker {
     }
     if (checked->max_cost > kRuleLimit) {
       errors_.forbidden(path, cost_exceeded_message("estimated messageExpression cost",
-                                                  checked->max_cost, kRuleLimit));
+                                                    checked->max_cost, kRuleLimit));
     }
     record_cost(path, checked->max_cost);
   }

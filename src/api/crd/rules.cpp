@@ -58,8 +58,9 @@ class RuleWalk {
       const Value* known = schema_of_member(schema, m.name);
       if (!known) continue;
       const std::string name(m.name);
-      const std::string here =
-          JSONSchemaProps(schema).properties().contains(name) ? path + "." + name : path + "[" + name + "]";
+      const std::string here = JSONSchemaProps(schema).properties().contains(name)
+                                   ? path + "." + name
+                                   : path + "[" + name + "]";
       walk(*known, m.value, old ? old->find(name) : nullptr, here, unchanged);
     }
     if (const Value& items = JSONSchemaProps(schema).items(); !items.is_null()) {
@@ -134,8 +135,7 @@ class RuleWalk {
       if (!text.empty()) return text;
     }
     const std::string message(trim(rule.message()));
-    return message.empty() ? "failed rule: " + std::string(trim(rule.rule()))
-                           : message;
+    return message.empty() ? "failed rule: " + std::string(trim(rule.rule())) : message;
   }
 
   static std::string field_path(const std::string& path) {
@@ -182,7 +182,8 @@ void check_rules(const std::string& path, const Value& rules, FieldErrors& error
          {std::pair("rule", text), std::pair("messageExpression", rule.message_expression())}) {
       if (expression.empty()) continue;
       if (const auto& program = compiled(expression); !program) {
-        errors.invalid(here + "." + field, rule.json(), "compilation failed: " + program.error().message);
+        errors.invalid(here + "." + field, rule.json(),
+                       "compilation failed: " + program.error().message);
       }
     }
   }

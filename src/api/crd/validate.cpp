@@ -384,7 +384,7 @@ void report_duplicates(const std::string& path, const std::vector<Value>& keys,
 }
 
 void check_list_types(const Value& schema, const Value& value, const std::string& path,
-                FieldErrors& errors) {
+                      FieldErrors& errors) {
   StepLimit::check_time();
   if (value.is_object()) {
     for (const Member& m : value.members()) {

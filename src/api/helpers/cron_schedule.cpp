@@ -79,7 +79,8 @@ Result<std::uint64_t> parse_range(std::string_view text, const Bounds& bounds, b
   if (step == 0)
     return bad_request("step of range should be a positive number: " + std::string(text));
   if (all && step == 1) *any = true;
-  const auto range_error = [&](const char* what, unsigned value, const char* relation, unsigned bound) {
+  const auto range_error = [&](const char* what, unsigned value, const char* relation,
+                               unsigned bound) {
     return bad_request(std::string(what) + " of range (" + std::to_string(value) + ") " + relation +
                        " (" + std::to_string(bound) + "): " + std::string(text));
   };

@@ -63,7 +63,8 @@ class ContainerSum {
     for (const auto status : statuses) {
       if (status.name() != container.name() || !status.has_resources()) continue;
       ResourceList actual = read(status.resources());
-      if (list_ == List::requests) merge_max(actual, amounts_of(status.allocated_resources().json()));
+      if (list_ == List::requests)
+        merge_max(actual, amounts_of(status.allocated_resources().json()));
       if (!infeasible_) merge_max(actual, desired);
       return actual;
     }

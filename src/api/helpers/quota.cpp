@@ -99,7 +99,8 @@ void add_devices(resourcev1::ResourceClaim claim, ResourceList& out) {
     if (request.has_exactly()) add(out, requested(request.exactly()));
     // Any one subrequest may be chosen, so the largest of each class counts.
     ResourceList largest;
-    for (const auto subrequest : request.first_available()) merge_max(largest, requested(subrequest));
+    for (const auto subrequest : request.first_available())
+      merge_max(largest, requested(subrequest));
     add(out, largest);
   }
 }
@@ -119,7 +120,8 @@ bool crosses_namespaces(const Value& pod) {
 }
 
 // Whether the scope's requirement matches one of `names` or, if there are none, an absent name.
-bool scope_selects(const Value& scope, std::string_view name, const std::vector<std::string>& names) {
+bool scope_selects(const Value& scope, std::string_view name,
+                   const std::vector<std::string>& names) {
   Value expression = scope;  // has an operator and values
   edit<metav1::LabelSelectorRequirement>(expression).set_key(name);
   const auto requirement = LabelSelector::requirement(expression);
@@ -150,7 +152,8 @@ bool in_scope(const GroupResource& kind, const Value& object, const Value& scope
   const Scope name = corev1::ScopedResourceSelectorRequirement(scope).scope_name();
   if (name == Scope::kVolumeAttributesClass) {
     return kind.resource == "persistentvolumeclaims" &&
-           scope_selects(scope, name.str(), attribute_classes(corev1::PersistentVolumeClaim(object)));
+           scope_selects(scope, name.str(),
+                         attribute_classes(corev1::PersistentVolumeClaim(object)));
   }
   if (!is_pods(kind)) return false;
   const corev1::Pod pod(object);
@@ -165,7 +168,7 @@ bool in_scope(const GroupResource& kind, const Value& object, const Value& scope
   if (name != Scope::kPriorityClass) return false;
   const std::string& priority = pod.spec().priority_class_name();
   return scope_selects(scope, name.str(),
-                 priority.empty() ? std::vector<std::string>() : std::vector{priority});
+                       priority.empty() ? std::vector<std::string>() : std::vector{priority});
 }
 
 bool in_all_scopes(const GroupResource& kind, const Value& object, corev1::ResourceQuotaSpec spec) {

@@ -180,12 +180,13 @@ Result<Value> diff_objects(const Value& original, const Value& modified, const T
 }  // namespace
 }  // namespace strategic
 
-Result<Value> create_strategic_patch(const Type& type, const Value& original, const Value& modified) {
+Result<Value> create_strategic_patch(const Type& type, const Value& original,
+                                     const Value& modified) {
   return strategic::diff_objects(original, modified, &type, {});
 }
 
-Result<Value> create_three_way_strategic_patch(const Type& type, const Value& original, const Value& modified,
-                                  const Value& current) {
+Result<Value> create_three_way_strategic_patch(const Type& type, const Value& original,
+                                               const Value& modified, const Value& current) {
   SKIFF_TRY(Value delta, strategic::diff_objects(current, modified, &type, {.deletions = false}));
   SKIFF_TRY(Value deletions,
             strategic::diff_objects(original, modified, &type, {.changes = false}));
@@ -232,7 +233,8 @@ Value create_merge_patch(const Value& original, const Value& modified) {
   return merge_diff(original, modified, true, true);
 }
 
-Value create_three_way_merge_patch(const Value& original, const Value& modified, const Value& current) {
+Value create_three_way_merge_patch(const Value& original, const Value& modified,
+                                   const Value& current) {
   Value patch = merge_diff(original, modified, false, true);
   overlay(patch, merge_diff(current, modified, true, false));
   return patch;

@@ -14,7 +14,6 @@ Error expected(std::string_view what, const Value& got) {
   return bad_request("expected a " + std::string(what) + ", but received " + to_json(got));
 }
 
-
 // The name after the slash of `$setElementOrder/name`.
 Result<std::string> target_of(std::string_view member, std::string_view prefix) {
   if (member.size() > prefix.size() + 1 && member[prefix.size()] == '/') {

@@ -100,7 +100,8 @@ class Generator {
     if (!seen.insert(full).second) return;
     for (const FieldDef& f : type_named(full).fields) {
       if (!f.releases.contains(release_)) continue;
-      if (const Shape s = shape(f.package, f.type, f.where); !s.type.empty()) collect_reachable(s.type, seen);
+      if (const Shape s = shape(f.package, f.type, f.where); !s.type.empty())
+        collect_reachable(s.type, seen);
     }
   }
 
@@ -120,7 +121,8 @@ class Generator {
   Names used_types() const {
     Names used;
     for (const TypeDef& t : schema_.types)
-      if (t.package == "meta" && t.releases.contains(release_)) collect_reachable("meta." + t.name, used);
+      if (t.package == "meta" && t.releases.contains(release_))
+        collect_reachable("meta." + t.name, used);
     for (const ResourceDef& r : schema_.resources) {
       if (!r.releases.contains(release_)) continue;
       collect_reachable(schema_.resolve(r.package, r.kind, r.where), used);

@@ -146,7 +146,8 @@ void check_pod_certificate_request_status(const Subject& s) {
 constexpr KindRule kCertificateRules[] = {
     {"io.k8s.api.certificates.v1.ClusterTrustBundle", check_trust_bundle},
     {"io.k8s.api.certificates.v1.PodCertificateRequest", check_pod_certificate_request},
-    {"io.k8s.api.certificates.v1.PodCertificateRequest", check_pod_certificate_request_status, true},
+    {"io.k8s.api.certificates.v1.PodCertificateRequest", check_pod_certificate_request_status,
+     true},
     {"io.k8s.api.certificates.v1.CertificateSigningRequest", check_signing_request},
     {"io.k8s.api.certificates.v1.CertificateSigningRequest", check_signing_request_status, true},
 };

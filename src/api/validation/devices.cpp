@@ -96,7 +96,7 @@ void check_request(FieldErrors& errors, const Path& path, resourcev1::DeviceRequ
     check_request_spec(errors, here, subrequest);
   };
   validate_set(errors, child(path, "firstAvailable"), subrequests, kMaxSubrequests,
-                  &resourcev1::DeviceSubRequest::name, check_subrequest);
+               &resourcev1::DeviceSubRequest::name, check_subrequest);
 }
 
 // "gpu" and, for subrequests, "gpu/large".
@@ -113,9 +113,9 @@ std::set<std::string> request_names(resourcev1::DeviceClaim devices) {
 void check_request_refs(FieldErrors& errors, const Path& path, ListView<std::string> refs,
                         const std::set<std::string>& known) {
   validate_set(errors, path, refs, kMaxRequests, std::identity(),
-                  [&](const Path& here, const std::string& ref) {
-                    if (!known.contains(ref)) errors.invalid(here, ref, kRequestRef);
-                  });
+               [&](const Path& here, const std::string& ref) {
+                 if (!known.contains(ref)) errors.invalid(here, ref, kRequestRef);
+               });
 }
 
 void check_constraint(FieldErrors& errors, const Path& path,
@@ -169,8 +169,8 @@ void check_claim_spec(FieldErrors& errors, const Path& path, resourcev1::Resourc
   const resourcev1::DeviceClaim devices = spec.devices();
   const std::set<std::string> known = request_names(devices);
   validate_set(errors, child(path, "devices.requests"), devices.requests(), kMaxRequests,
-                  &resourcev1::DeviceRequest::name,
-                  [&](const Path& here, auto request) { check_request(errors, here, request); });
+               &resourcev1::DeviceRequest::name,
+               [&](const Path& here, auto request) { check_request(errors, here, request); });
   const Path constraints = child(path, "devices.constraints");
   if (check_max_items(errors, constraints, devices.constraints(), kMaxRequests)) {
     for (const auto& [here, constraint] : elements(constraints, devices.constraints()))
@@ -225,7 +225,7 @@ void check_reserved_for(FieldErrors& errors, resourcev1::ResourceClaim claim,
   const Path path = "status.reservedFor";
   const auto consumers = claim.status().reserved_for();
   validate_set(errors, path, consumers, kMaxReservedFor, &Consumer::uid,
-                  [](const Path&, Consumer) {});
+               [](const Path&, Consumer) {});
   if (consumers.empty()) return;
   if (!claim.status().has_allocation()) {
     return errors.forbidden(path, "may not be specified when `allocated` is not set");
@@ -252,7 +252,7 @@ void check_claim_status(const Subject& s) {
     if (device.has_data()) check_json_object(s.errors, child(here, "data"), device.data());
   };
   validate_set(s.errors, "status.devices", claim.status().devices(), SIZE_MAX,
-                  device_key<resourcev1::AllocatedDeviceStatus>, check_device_status);
+               device_key<resourcev1::AllocatedDeviceStatus>, check_device_status);
   if (!allocation.is_set()) return;
   if (old.status().has_allocation()) {
     check_immutable(s.errors, "status.allocation", allocation.json(),
@@ -412,7 +412,7 @@ void check_binding_conditions(FieldErrors& errors, const Path& path,
   };
   validate_set(errors, conditions_path, conditions, kMaxConditions, std::identity(), check_type);
   validate_set(errors, failures_path, failure_conditions, kMaxConditions, std::identity(),
-                  check_failure_type);
+               check_failure_type);
   if (conditions.empty() && !failure_conditions.empty()) {
     errors.invalid(conditions_path, conditions.json(),
                    "bindingConditions are required to use bindingFailureConditions");

@@ -17,7 +17,7 @@ inline constexpr std::size_t kMaxConditions = 4;  // binding conditions per devi
 // `key_of`.
 template <class T, class Key, class Each>
 void validate_set(FieldErrors& errors, const Path& path, ListView<T> list, std::size_t limit,
-                     Key&& key_of, Each&& each) {
+                  Key&& key_of, Each&& each) {
   if (!check_max_items(errors, path, list, limit)) return;
   std::set<std::string> seen;
   for (const auto& [here, item] : elements(path, list)) {

@@ -370,7 +370,8 @@ void restore_cpu_and_memory(MapEditor<Value> list, MapView<Value> before) {
 // Checks the resources of a Container or a PodSpec, then undoes the permitted changes in
 // `restored`.
 template <class T>
-void check_and_restore_resources(FieldErrors& errors, const Path& path, Editor<T> restored, T before) {
+void check_and_restore_resources(FieldErrors& errors, const Path& path, Editor<T> restored,
+                                 T before) {
   const corev1::ResourceRequirements now = restored.view().resources(), old = before.resources();
   check_none_removed(errors, path, "requests", now.requests(), old.requests());
   check_none_removed(errors, path, "limits", now.limits(), old.limits());

@@ -29,8 +29,8 @@ bool may_restart(corev1::PodSpec spec, std::string_view name, std::int64_t exit_
 // `before` and `now` are the statuses in the list at `path`. `spec` is null for ephemeral
 // containers, which never restart.
 void check_state_transitions(FieldErrors& errors, std::string_view path,
-                           ListView<corev1::ContainerStatus> before,
-                           ListView<corev1::ContainerStatus> now, const corev1::PodSpec* spec) {
+                             ListView<corev1::ContainerStatus> before,
+                             ListView<corev1::ContainerStatus> now, const corev1::PodSpec* spec) {
   std::map<std::string_view, std::int64_t> exit_codes;  // of the terminated containers, by name
   for (const auto status : before) {
     if (status.state().has_terminated())
@@ -136,14 +136,14 @@ void check_pod_status(const Subject& s) {
         "an ephemeral container has no resources");
   }
   check_state_transitions(s.errors, "status.ephemeralContainerStatuses",
-                        old.status().ephemeral_container_statuses(), ephemeral, nullptr);
+                          old.status().ephemeral_container_statuses(), ephemeral, nullptr);
   const corev1::PodSpec spec = pod.spec();
   if (spec.restart_policy() == corev1::RestartPolicy::kAlways) return;
   check_state_transitions(s.errors, "status.initContainerStatuses",
-                        old.status().init_container_statuses(),
-                        pod.status().init_container_statuses(), &spec);
+                          old.status().init_container_statuses(),
+                          pod.status().init_container_statuses(), &spec);
   check_state_transitions(s.errors, "status.containerStatuses", old.status().container_statuses(),
-                        pod.status().container_statuses(), &spec);
+                          pod.status().container_statuses(), &spec);
 }
 
 constexpr KindRule kPodStatusRules[] = {

@@ -72,7 +72,7 @@ void check_valid_values(FieldErrors& errors, const Path& path,
 }
 
 void check_multiple_of_step(FieldErrors& errors, const Path& path,
-                 resourcev1::CapacityRequestPolicyRange range, const Value& value) {
+                            resourcev1::CapacityRequestPolicyRange range, const Value& value) {
   const std::int64_t step = quantity(range.step()).value();
   const std::int64_t offset = quantity(value).value() - quantity(range.min()).value();
   if (step <= 0) return errors.invalid(path, range.step(), std::string(kPositive));
@@ -219,10 +219,10 @@ void check_device(FieldErrors& errors, const Path& path, resourcev1::Device devi
   }
   check_taints(errors, child(path, "taints"), device.taints());
   validate_set(errors, child(path, "consumesCounters"), device.consumes_counters(),
-                  kMaxCounterConsumptions, &Consumption::counter_set,
-                  [&](const Path& here, Consumption consumption) {
-                    check_counters(errors, child(here, "counters"), consumption.counters());
-                  });
+               kMaxCounterConsumptions, &Consumption::counter_set,
+               [&](const Path& here, Consumption consumption) {
+                 check_counters(errors, child(here, "counters"), consumption.counters());
+               });
   check_binding_conditions(errors, path, device.binding_conditions(),
                            device.binding_failure_conditions());
   const auto selection_fields = check_node_selection(errors, path, device);
@@ -267,18 +267,17 @@ void check_slice(const Subject& s) {
   const bool complex = std::ranges::any_of(spec.devices(), [](resourcev1::Device device) {
     return !device.taints().empty() || !device.consumes_counters().empty();
   });
-  validate_set(s.errors, "spec.devices", spec.devices(),
-                  complex ? kMaxComplexDevices : kMaxDevices, &resourcev1::Device::name,
-                  [&](const Path& here, resourcev1::Device device) {
-                    check_device(s.errors, here, device, spec.per_device_node_selection());
-                  });
+  validate_set(s.errors, "spec.devices", spec.devices(), complex ? kMaxComplexDevices : kMaxDevices,
+               &resourcev1::Device::name, [&](const Path& here, resourcev1::Device device) {
+                 check_device(s.errors, here, device, spec.per_device_node_selection());
+               });
   const auto check_counter_set = [&](const Path& here, resourcev1::CounterSet set) {
     if (!set.name().empty())
       check_text(s.errors, child(here, "name"), set.name(), dns1123_label_errors);
     check_counters(s.errors, child(here, "counters"), set.counters());
   };
   validate_set(s.errors, "spec.sharedCounters", spec.shared_counters(), kMaxCounterSets,
-                  &resourcev1::CounterSet::name, check_counter_set);
+               &resourcev1::CounterSet::name, check_counter_set);
 }
 
 void check_taint_rule(const Subject& s) {

@@ -70,17 +70,17 @@ Result<std::vector<Value>> converted_objects(Value reply, const std::string& uid
         fmt::format(R"(expected response.uid="{}", got "{}")", uid, response.uid()));
   }
   if (const auto result = response.result(); result.status() != "Success") {
-    if (!result.message().empty())
-      return conversion_error(result.message());
-    return conversion_error(fmt::format("response.result.status was '{}', not 'Success'",
-                                        result.status()));
+    if (!result.message().empty()) return conversion_error(result.message());
+    return conversion_error(
+        fmt::format("response.result.status was '{}', not 'Success'", result.status()));
   }
   const std::size_t count = response.converted_objects().size();
   if (count != metadata.size())
     return conversion_error(
         fmt::format("returned {} objects, expected {}", count, metadata.size()));
   std::vector<Value> out;
-  for (const auto object : api::edit<ConversionReview>(reply).response().converted_objects().items())
+  for (const auto object :
+       api::edit<ConversionReview>(reply).response().converted_objects().items())
     out.push_back(std::move(object.json()));
   for (std::size_t i = 0; i < count; ++i)
     SKIFF_CHECK(restore_and_validate(to, std::move(metadata[i]), out[i]));
@@ -93,9 +93,9 @@ Task<Result<std::vector<Value>>> Converter::convert_with_webhook(api::ResourcePt
                                                                  std::vector<Value> documents) {
   constexpr Duration kTimeout = 30s;
   const auto webhook = webhook_of(*to);
-  const std::string error_prefix = fmt::format(
-      "conversion webhook for {}, Kind={} failed: ", api::metav1::TypeMeta(documents.front()).api_version(),
-      to->kind);
+  const std::string error_prefix =
+      fmt::format("conversion webhook for {}, Kind={} failed: ",
+                  api::metav1::TypeMeta(documents.front()).api_version(), to->kind);
   const std::string uid = env_.random->uuid();
   std::vector<Value> metadata;
   metadata.reserve(documents.size());
@@ -120,7 +120,8 @@ Task<Result<std::vector<Value>>> Converter::convert_with_webhook(api::ResourcePt
 Task<Result<void>> Converter::convert(const api::Resource* from, api::ResourcePtr to,
                                       Value* document) {
   // Subresource types (Scale, Eviction) have only one version.
-  if (from == to.get() || api::metav1::TypeMeta(*document).kind() != from->kind) co_return Result<void>();
+  if (from == to.get() || api::metav1::TypeMeta(*document).kind() != from->kind)
+    co_return Result<void>();
   if (!to->custom || !to->custom->conversion) {
     registry::convert(*from, *to, *document);
     co_return Result<void>();

@@ -216,7 +216,8 @@ Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, Reinvocatio
     Result<void> result = co_await call_webhook(&call);
     if (result) {
       const Result<void> patched = co_await apply_response_patch(&call);
-      if (!patched && call.hook->fails_closed) result = webhook_failure(*call.hook, patched.error().message);
+      if (!patched && call.hook->fails_closed)
+        result = webhook_failure(*call.hook, patched.error().message);
     }
     if (call.changed) rounds->record_change();
     if (call.called) {

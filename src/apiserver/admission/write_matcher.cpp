@@ -86,8 +86,8 @@ bool WriteRule::matches(Operation operation, const api::Resource& resource,
 }
 
 void WriteMatcher::set_match_criteria(admissionregistrationv1::MatchPolicyType match_policy,
-                             metav1::LabelSelector namespace_selector,
-                             metav1::LabelSelector object_selector) {
+                                      metav1::LabelSelector namespace_selector,
+                                      metav1::LabelSelector object_selector) {
   equivalent = match_policy != admissionregistrationv1::MatchPolicyType::kExact;
   const auto select = [](metav1::LabelSelector selector, api::LabelSelector& into) {
     if (!selector.is_set()) return;  // everything
@@ -114,7 +114,7 @@ api::ResourcePtr WriteMatcher::first_match(const std::vector<WriteRule>& list, O
 }
 
 bool WriteMatcher::may_match(Operation operation, const registry::Target& target,
-                              registry::Catalog& catalog) const {
+                             registry::Catalog& catalog) const {
   return bool(first_match(rules, operation, target, nullptr, catalog));
 }
 

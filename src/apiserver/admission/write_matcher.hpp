@@ -40,12 +40,12 @@ struct WriteMatcher {
 
   // Sets the match policy and both selectors. An absent selector matches everything.
   void set_match_criteria(api::admissionregistrationv1::MatchPolicyType match_policy,
-                 api::metav1::LabelSelector namespace_selector,
-                 api::metav1::LabelSelector object_selector);
+                          api::metav1::LabelSelector namespace_selector,
+                          api::metav1::LabelSelector object_selector);
 
   // Returns true if the write may match, judging without the object.
   bool may_match(registry::Operation operation, const registry::Target& target,
-                  registry::Catalog& catalog) const;
+                 registry::Catalog& catalog) const;
   // Returns the resource version in which the write matches, or null if it does not.
   api::ResourcePtr matched_resource(registry::Registry& registry,
                                     const registry::AdmissionRequest& request) const;

@@ -113,7 +113,8 @@ Result<AuditPolicy::Rule> AuditPolicy::parse_rule(const Value& document, std::ui
   rule.decision.level = static_cast<AuditLevel>(level - kLevels.begin());
   SKIFF_TRY(const std::uint8_t own, read_stages(given.omit_stages()));
   rule.decision.omitted = own | omitted;
-  rule.decision.omit_managed_fields = given.has_omit_managed_fields() ? given.omit_managed_fields() : omit_managed_fields;
+  rule.decision.omit_managed_fields =
+      given.has_omit_managed_fields() ? given.omit_managed_fields() : omit_managed_fields;
   rule.users = api::to_vector(given.users());
   rule.groups = api::to_vector(given.user_groups());
   rule.verbs = api::to_vector(given.verbs());

@@ -141,7 +141,8 @@ Result<UserPtr> Authenticator::from_bootstrap_token(std::string_view token) cons
     const auto text = base64_decode(api::corev1::Secret(secret->root()).data()[name]);
     return text ? *text : std::string();
   };
-  const bool has_bootstrap_type = api::corev1::Secret(secret->root()).type() == "bootstrap.kubernetes.io/token";
+  const bool has_bootstrap_type =
+      api::corev1::Secret(secret->root()).type() == "bootstrap.kubernetes.io/token";
   const bool valid =
       has_bootstrap_type && !secret->deleting() && field("token-id") == id &&
       pki::constant_time_equal(field("token-secret"), token.substr(kTokenIdLength + 1)) &&

@@ -103,7 +103,8 @@ Result<std::vector<ClaimRules::Rule>> ClaimRules::parse_rules(const Value& rules
 
 // Anyone can claim an unverified email address.
 static Result<void> require_email_verified(const Value& document) {
-  const std::string& text = api::configv1::JWTAuthenticator(document).claim_mappings().username().expression();
+  const std::string& text =
+      api::configv1::JWTAuthenticator(document).claim_mappings().username().expression();
   const bool uses = text.find("claims.email") != std::string::npos;
   if (!uses || api::to_json(document).find("claims.email_verified") != std::string::npos) return {};
   return invalid_config(

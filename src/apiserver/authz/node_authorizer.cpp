@@ -179,7 +179,8 @@ bool NodeAuthorizer::is_related(const std::string& node, const Attributes& a) {
   if (a.group == "coordination.k8s.io") {
     // Unread changes keep old versions of pods in memory, so read them with every heartbeat.
     if (nodes_.contains(node)) refresh(node);
-    return a.ns == kNodeLeaseNamespace && (a.name == node || (a.name.empty() && a.verb == "create"));
+    return a.ns == kNodeLeaseNamespace &&
+           (a.name == node || (a.name.empty() && a.verb == "create"));
   }
   if (a.group == "storage.k8s.io") {
     if (kind == "csinodes") return a.name == node || a.verb == "create";

@@ -16,9 +16,9 @@ using DeviceStatuses = api::ListView<resourcev1::AllocatedDeviceStatus>;
 constexpr const char* kNodeNameExtra = "authentication.kubernetes.io/node-name";
 
 // Returns "" if any of the verbs is allowed, or else the error message for the first.
-std::string denial_message(AccessChecks& checks, const User& user, const std::vector<std::string>& verbs,
-                      std::string_view subresource, const std::string& ns,
-                      const std::string& name) {
+std::string denial_message(AccessChecks& checks, const User& user,
+                           const std::vector<std::string>& verbs, std::string_view subresource,
+                           const std::string& ns, const std::string& name) {
   std::string first;
   for (const std::string& verb : verbs) {
     const Attributes a{.verb = verb,

@@ -71,8 +71,9 @@ bool runs_on(const User& user, const std::string& node) {
 
 // Constrained impersonation (KEP-5284) needs two permissions: to impersonate that type of identity,
 // and to make this request while doing so.
-bool allows_constrained_impersonation(AccessChecks& checks, const User& real, const User& impersonated,
-                         std::vector<Attributes> permissions, const Attributes& request) {
+bool allows_constrained_impersonation(AccessChecks& checks, const User& real,
+                                      const User& impersonated, std::vector<Attributes> permissions,
+                                      const Attributes& request) {
   const auto may_impersonate = [&](const std::string& mode) {
     Attributes action = request;
     action.verb = "impersonate-on:" + mode + ":" + request.verb;

@@ -34,7 +34,7 @@ void add_subject(flowcontrolv1::Subject s, FlowSchema::Subjects& out) {
   if (s.kind() != Kind::kServiceAccount) return;
   const auto account = s.service_account();
   out.service_accounts.push_back("system:serviceaccount:" + account.namespace_() + ":" +
-                         (account.name() == "*" ? "" : account.name()));
+                                 (account.name() == "*" ? "" : account.name()));
 }
 
 }  // namespace
@@ -46,9 +46,10 @@ bool FlowSchema::Subjects::contain(const registry::User& user) const {
     if (group == "*") return true;
     if (std::find(user.groups.begin(), user.groups.end(), group) != user.groups.end()) return true;
   }
-  return std::any_of(service_accounts.begin(), service_accounts.end(), [&](const std::string& account) {
-    return account.ends_with(':') ? user.name.starts_with(account) : user.name == account;
-  });
+  return std::any_of(
+      service_accounts.begin(), service_accounts.end(), [&](const std::string& account) {
+        return account.ends_with(':') ? user.name.starts_with(account) : user.name == account;
+      });
 }
 
 bool FlowSchema::ResourceRule::matches(const RequestInfo& info) const {

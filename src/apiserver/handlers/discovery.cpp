@@ -77,8 +77,8 @@ std::pair<int, int> default_priority(const api::Resource& r) {
   return p ? std::pair(p->group_priority, p->version_priority) : std::pair(100, 100);
 }
 
-Version& find_or_add_version(std::vector<Group>& groups, std::string_view group, std::string_view version,
-                    std::pair<int, int> priority) {
+Version& find_or_add_version(std::vector<Group>& groups, std::string_view group,
+                             std::string_view version, std::pair<int, int> priority) {
   auto g = std::find_if(groups.begin(), groups.end(),
                         [&](const Group& known) { return known.name == group; });
   if (g == groups.end()) g = groups.insert(groups.end(), Group{std::string(group), 0, {}});
@@ -244,7 +244,8 @@ std::string wanted_version(const http::Request& request) {
 }  // namespace
 
 void Discovery::refresh() {
-  const std::uint64_t input_generation = catalog_.generation() + aggregator_.generation() + remote_.generation();
+  const std::uint64_t input_generation =
+      catalog_.generation() + aggregator_.generation() + remote_.generation();
   if (generation_ == input_generation) return;
   generation_ = input_generation;
   documents_.clear();
@@ -261,7 +262,8 @@ void Discovery::refresh() {
   }
   for (const ApiServicePtr& other : aggregator_.remotes()) {
     const std::pair priority(other->group_priority, other->version_priority);
-    find_or_add_version(all, other->group, other->version, priority).remote = remote_.version(*other);
+    find_or_add_version(all, other->group, other->version, priority).remote =
+        remote_.version(*other);
   }
   sort(all);
   const auto add = [](auto& into, std::string path, const Value& doc) {

@@ -91,7 +91,8 @@ std::vector<api::ResourcePtr> OpenApi::resources_below(std::string_view path) {
 }
 
 const std::string& OpenApi::digest() {
-  const std::uint64_t input_generation = catalog_.generation() + aggregator_.generation() + remote_.generation();
+  const std::uint64_t input_generation =
+      catalog_.generation() + aggregator_.generation() + remote_.generation();
   if (generation_ == input_generation) return digest_;
   generation_ = input_generation;
   std::string all = version_;

@@ -29,7 +29,7 @@ struct Row {
   std::uint32_t number;
   Form form = Form::text;
   const Message* message = nullptr;
-  std::uint32_t wrapper_field = 0;  // if not 0, the field of a wrapper message
+  std::uint32_t wrapper_field = 0;         // if not 0, the field of a wrapper message
   std::uint32_t member_wrapper_field = 0;  // the same for each member of Form::named
 };
 

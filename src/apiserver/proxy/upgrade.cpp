@@ -17,8 +17,8 @@ http::Headers upgrade_headers(const http::Headers& given) {
 }
 
 Task<Result<void>> relay_upgrade(Clock* clock, std::unique_ptr<Context>* context,
-                                std::unique_ptr<http::ResponseStream> response,
-                                http::Exchange* exchange) {
+                                 std::unique_ptr<http::ResponseStream> response,
+                                 http::Exchange* exchange) {
   // The connection to the backend, and one read in each direction.
   constexpr std::size_t kRelayBytes = 96 * 1024;
   exchange->set_read_ahead(kRelayBytes);

@@ -46,7 +46,8 @@ class ApiServiceRegistration final : public LoopController {
     });
     definitions_.add_handler([&queue](const auto& previous, const auto& current) {
       for (const auto& definition : {previous, current}) {
-        for (std::string& service : api_service_names(*definition)) queue.add({"", std::move(service)});
+        for (std::string& service : api_service_names(*definition))
+          queue.add({"", std::move(service)});
       }
     });
   }

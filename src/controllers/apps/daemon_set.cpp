@@ -167,8 +167,8 @@ void DaemonSetController::record_failures(const SetPtr& set, const DaemonPlan& p
   const TimePoint current_time = context_.env.clock->now();
   auto& nodes = failures_[set->key()];
   // Reset the backoff of nodes without recent failures.
-  std::erase_if(nodes,
-                [&](const auto& f) { return current_time > f.second.last + 2 * kMaxFailedPodDelay; });
+  std::erase_if(
+      nodes, [&](const auto& f) { return current_time > f.second.last + 2 * kMaxFailedPodDelay; });
   for (const PodPtr& pod : plan.failed) {
     const std::string node = target_node(*pod);
     event(*set, "Warning", "FailedDaemonPod",

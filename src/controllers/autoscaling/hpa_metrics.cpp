@@ -102,7 +102,8 @@ Task<Result<Samples>> MetricsClient::of_pods(std::string ns, std::string pod_sel
     Sample sample;
     sample.value = parse_milli(item.value()).value_or(0);
     sample.at = time_of(item.timestamp()).value_or(WallTime::max());
-    sample.window = seconds.is_int() ? std::chrono::seconds(seconds.as_int()) : kDefaultMetricWindow;
+    sample.window =
+        seconds.is_int() ? std::chrono::seconds(seconds.as_int()) : kDefaultMetricWindow;
     out[item.described_object().name()] = sample;
   }
   if (out.empty()) co_return no_metrics_error("custom");

@@ -88,7 +88,8 @@ class GarbageCollector final : public LoopController {
   void watch(WorkQueue& queue) override {
     queue_ = &queue;
     definitions_.add_handler([this](const auto& previous, const auto& current) {
-      if (const auto custom = custom_resource(*current)) return start_monitor(*custom, Origin::local);
+      if (const auto custom = custom_resource(*current))
+        return start_monitor(*custom, Origin::local);
       if (const auto custom = custom_resource(*previous))
         stop_monitor(*custom, current ? State::unserved : State::deleted);
     });

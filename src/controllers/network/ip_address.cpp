@@ -71,7 +71,8 @@ class IpAddressController final : public LoopController {
 
 }  // namespace
 
-std::unique_ptr<Controller> make_ip_address_controller(Context context, const Options& /*options*/) {
+std::unique_ptr<Controller> make_ip_address_controller(Context context,
+                                                       const Options& /*options*/) {
   return std::make_unique<IpAddressController>(context);
 }
 

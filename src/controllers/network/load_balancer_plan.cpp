@@ -41,8 +41,9 @@ std::string_view forwarded_ports(corev1::Node node) {
 
 }  // namespace
 
-void set_forwarded_ports(Editor<corev1::LoadBalancerIngress> entry, std::span<const ExposedPort> ports,
-                    std::span<const Ptr<corev1::Node>> nodes) {
+void set_forwarded_ports(Editor<corev1::LoadBalancerIngress> entry,
+                         std::span<const ExposedPort> ports,
+                         std::span<const Ptr<corev1::Node>> nodes) {
   const auto node =
       std::ranges::find_if(nodes, [](const auto& n) { return !forwarded_ports(*n).empty(); });
   if (node == nodes.end()) return;
@@ -129,7 +130,7 @@ Document<corev1::LoadBalancerStatus> balancer_status(corev1::Service service,
       ports.push_back({port_key(port), port.protocol().str(), port.port()});
     }
     set_forwarded_ports(ingress.add().set_ip(host).set_ip_mode(LoadBalancerIPMode::kProxy), ports,
-                   nodes);
+                        nodes);
     return status;
   }
   const bool local =

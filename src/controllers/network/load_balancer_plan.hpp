@@ -44,8 +44,9 @@ bool affects_balancer_addresses(corev1::Node previous, corev1::Node current);
 
 // If a local cluster forwards any of `ports` from another number, lists the host's numbers for all
 // of them, in order, in this element of status.loadBalancer.ingress.
-void set_forwarded_ports(Editor<corev1::LoadBalancerIngress> entry, std::span<const ExposedPort> ports,
-                    std::span<const Ptr<corev1::Node>> nodes);
+void set_forwarded_ports(Editor<corev1::LoadBalancerIngress> entry,
+                         std::span<const ExposedPort> ports,
+                         std::span<const Ptr<corev1::Node>> nodes);
 
 // status.loadBalancer. Under externalTrafficPolicy Local only nodes in `with_endpoints` count.
 Document<corev1::LoadBalancerStatus> balancer_status(corev1::Service service,

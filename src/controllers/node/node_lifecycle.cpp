@@ -166,7 +166,9 @@ void NodeLifecycleController::allow_for_stall(Health& health) const {
   constexpr Duration kLate = 2s;
   constexpr Duration kExtension = 15s;
   const TimePoint current_time = context_.env.clock->now();
-  if (current_time < health.last_heartbeat + grace_ + kLate || health.last_heartbeat == health.extended) return;
+  if (current_time < health.last_heartbeat + grace_ + kLate ||
+      health.last_heartbeat == health.extended)
+    return;
   health.extended = health.last_heartbeat = current_time - grace_ + std::min(grace_, kExtension);
 }
 

@@ -171,7 +171,7 @@ Result<std::string> prompt_passphrase() {
 }
 
 Result<VerifiedSnapshot> decrypt_and_verify(const RestoreRequest& r, const std::string& file,
-                                   const std::string& stage) {
+                                            const std::string& stage) {
   VerifiedSnapshot out;
   out.snapshot = file;
   if (!is_encrypted(file)) {

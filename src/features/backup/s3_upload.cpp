@@ -77,7 +77,8 @@ Task<Result<void>> SnapshotUploader::reconcile() {
   const std::string prefix = folder_prefix(options_.location);
   const std::string directory = options_.directory;
   std::string list_prefix = prefix;
-  SKIFF_CO_TRY(const std::vector<s3::Object> objects, co_await bucket_.list(std::move(list_prefix)));
+  SKIFF_CO_TRY(const std::vector<s3::Object> objects,
+               co_await bucket_.list(std::move(list_prefix)));
   std::vector<std::string> remote_names;
   for (const s3::Object& o : objects) remote_names.push_back(o.key.substr(prefix.size()));
   auto make_plan = [options = options_, remote_names] {

@@ -138,7 +138,8 @@ void report_ingress(const Cluster& cluster, networkingv1::Ingress ingress, Check
         failure = "its resource backend is not a Service";
       } else if (!service) {
         failure = "there is no Service " + name;
-      } else if (const std::string reason = no_endpoints_reason(cluster, *service); !reason.empty()) {
+      } else if (const std::string reason = no_endpoints_reason(cluster, *service);
+                 !reason.empty()) {
         failure = "Service " + name + " has no ready endpoints: " + reason;
       }
     }

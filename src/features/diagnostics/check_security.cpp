@@ -61,12 +61,18 @@ Finding check_file(const std::string& path, mode_t limit) {
   return evaluate((mode & ~limit) == 0, path + " has mode " + text);
 }
 
-Task<Finding> data_directory(const CheckContext* context) { co_return check_file(context->data_dir, 0700); }
+Task<Finding> data_directory(const CheckContext* context) {
+  co_return check_file(context->data_dir, 0700);
+}
 Task<Finding> admin_config(const CheckContext* context) {
   co_return check_file(context->data_dir + "/kubeconfig", 0600);
 }
-Task<Finding> ca_key(const CheckContext* context) { co_return check_file(context->data_dir + "/pki/ca.key", 0600); }
-Task<Finding> pki_directory(const CheckContext* context) { co_return check_file(context->data_dir + "/pki", 0700); }
+Task<Finding> ca_key(const CheckContext* context) {
+  co_return check_file(context->data_dir + "/pki/ca.key", 0600);
+}
+Task<Finding> pki_directory(const CheckContext* context) {
+  co_return check_file(context->data_dir + "/pki", 0700);
+}
 Task<Finding> audit_logging(const CheckContext* context) {
   const bool on = context->metrics.find("apiserver_audit_event_total") != std::string::npos;
   co_return evaluate(
@@ -92,14 +98,15 @@ std::string host_of(const CheckContext* context) {
 }
 
 Task<Finding> anonymous_api(const CheckContext* context) {
-  const int status =
-      co_await request_anonymously(context->env, context->client->access().server + "/api/v1/secrets");
+  const int status = co_await request_anonymously(
+      context->env, context->client->access().server + "/api/v1/secrets");
   co_return evaluate(status == 401 || status == 403,
                      "an anonymous request returns " + std::to_string(status));
 }
 
 Task<Finding> anonymous_kubelet(const CheckContext* context) {
-  const int status = co_await request_anonymously(context->env, "https://" + host_of(context) + ":10250/pods");
+  const int status =
+      co_await request_anonymously(context->env, "https://" + host_of(context) + ":10250/pods");
   if (status == 0)
     co_return Finding{CheckStatus::not_applicable, "no kubelet is listening on port 10250"};
   co_return evaluate(status == 401 || status == 403,
@@ -107,7 +114,8 @@ Task<Finding> anonymous_kubelet(const CheckContext* context) {
 }
 
 Task<Finding> read_only_port(const CheckContext* context) {
-  const int status = co_await request_anonymously(context->env, "http://" + host_of(context) + ":10255/pods");
+  const int status =
+      co_await request_anonymously(context->env, "http://" + host_of(context) + ":10255/pods");
   co_return evaluate(status == 0, status == 0 ? "port 10255 is closed" : "port 10255 is open");
 }
 
@@ -144,8 +152,8 @@ Task<Finding> rbac_enabled(const CheckContext* context) {
 }
 
 Task<Finding> nodes_restricted(const CheckContext* context) {
-  const auto allowed =
-      co_await is_allowed(context->client, "system:node:skiff-check", "system:nodes", "get", "secrets");
+  const auto allowed = co_await is_allowed(context->client, "system:node:skiff-check",
+                                           "system:nodes", "get", "secrets");
   if (!allowed) co_return Finding{CheckStatus::fail, allowed.error().message};
   co_return evaluate(!*allowed, *allowed ? "a node can read Secrets that its pods do not use"
                                          : "a node can only read Secrets that its pods use");

@@ -14,9 +14,9 @@
 #include "skiff/api/views/common.hpp"
 #include "skiff/api/views/networking.hpp"
 #include "skiff/api/views/policy.hpp"
-#include "skiff/ingress/views/gateway.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/quoting.hpp"
+#include "skiff/ingress/views/gateway.hpp"
 #include "skiff/kubectl/session.hpp"
 
 namespace skiff::diagnostics {

@@ -188,7 +188,7 @@ Task<std::string> last_event_of(client::HttpClient* client, const Subject* subje
 // Adds a warning for each TLS Secret that does not exist, if the subject is an Ingress. A user who
 // may not read Secrets gets none.
 Task<void> check_tls_secrets(client::HttpClient* client, const Subject* subject,
-                              WhyReport* report) {
+                             WhyReport* report) {
   if (!subject->resource->is("networking.k8s.io", "ingresses")) co_return;
   const api::networkingv1::Ingress ingress(subject->object);
   for (const auto tls : ingress.spec().tls()) {
@@ -207,7 +207,7 @@ Task<void> check_tls_secrets(client::HttpClient* client, const Subject* subject,
 // The pod whose scheduling is of interest: one without a node, or with `include_scheduled` the
 // subject.
 std::optional<api::NamespacedName> pod_to_explain(const Subject& subject, const Workloads& related,
-                                                   bool include_scheduled) {
+                                                  bool include_scheduled) {
   for (const auto pod : api::corev1::PodList(related.pods).items()) {
     const bool waits =
         pod.spec().node_name().empty() && !pod.deleting() && !api::is_pod_terminal(pod);

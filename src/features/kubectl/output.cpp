@@ -3,9 +3,9 @@
 #include <algorithm>
 
 #include "gotemplate/template.hpp"
-#include "skiff/api/views/meta.hpp"
 #include "skiff/api/json_path.hpp"
 #include "skiff/api/view.hpp"
+#include "skiff/api/views/meta.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/terminal.hpp"
 #include "skiff/kubectl/session.hpp"

@@ -188,7 +188,7 @@ Result<int> run_node_command(std::vector<std::string> args) {
 
 // Bind-mounts a file with `text` over `path`, in this process's mount namespace.
 Result<void> mount_text_over(const cli::LocalCluster& cluster, const std::string& path,
-                        const std::string& text) {
+                             const std::string& text) {
   const std::string source = cluster.file("connect/" + path.substr(path.rfind('/') + 1));
   if (const auto present = files::read(source); !present || *present != text) {
     SKIFF_CHECK(files::write_public(source, text));

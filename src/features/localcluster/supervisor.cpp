@@ -59,7 +59,8 @@ Result<std::unique_ptr<sys::Cgroups>> open_cgroups(const cli::LocalCluster& clus
 }
 
 // Creates `group`, and returns the files to which a machine writes "0" to join it.
-Result<std::vector<std::string>> create_node_cgroup(sys::Cgroups* groups, const std::string& group) {
+Result<std::vector<std::string>> create_node_cgroup(sys::Cgroups* groups,
+                                                    const std::string& group) {
   std::vector<std::string> files;
   if (groups == nullptr) return files;
   SKIFF_CHECK(groups->create(group));

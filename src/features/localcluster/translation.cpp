@@ -392,7 +392,8 @@ int foreign_command_main(std::vector<std::string> args) {
 
 template <std::size_t... Words>
 std::vector<Feature::Command> make_foreign_commands(std::index_sequence<Words...>) {
-  return {Feature::Command{std::string(kForeignCommandNames[Words]), foreign_command_main<Words>}...};
+  return {
+      Feature::Command{std::string(kForeignCommandNames[Words]), foreign_command_main<Words>}...};
 }
 
 }  // namespace

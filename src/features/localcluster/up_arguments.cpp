@@ -79,7 +79,7 @@ void add_up_flags(cli::Flags& f, UpArguments& a, ServerShortcuts& server) {
 // Resolves the paths in `a` against the working directory, records which flags were given, and adds
 // `server_args` to its server flags. Those that it already has take precedence.
 Result<void> normalize_arguments(UpArguments& a, const cli::Flags& flags,
-                           std::vector<std::string> server_args) {
+                                 std::vector<std::string> server_args) {
   std::error_code ec;
   const auto absolute = [&](const std::string& path) {
     const std::string expanded = path.starts_with("~/") ? cli::user_home() + path.substr(1) : path;

@@ -168,7 +168,7 @@ Duration time_left(Duration span, const std::string& begin, WallTime now) {
 }
 
 std::optional<Step> exit_step(Pod pod, const Rule& rule, const std::string& running_since,
-                               WallTime now) {
+                              WallTime now) {
   std::optional<DurationRange> run_time = rule.run_time;
   if (!run_time && is_job_pod(pod)) run_time = DurationRange{kJobRunTime, kJobRunTime};
   if (!run_time) return std::nullopt;

@@ -81,7 +81,8 @@ void ServerLoop::adopt(UniqueFd socket) {
   }
   peak_connections_ = std::max(peak_connections_, connections.size());
   added->begin();
-  if (options.budget->connections() > kMaxAnonymous) options.budget->shed_connections(env.clock->now());
+  if (options.budget->connections() > kMaxAnonymous)
+    options.budget->shed_connections(env.clock->now());
 }
 
 bool ServerLoop::accept_some() {

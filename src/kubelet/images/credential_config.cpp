@@ -31,7 +31,8 @@ Result<void> check_known(const std::string& field, const Value& value,
   return {};
 }
 
-Result<void> read_token_attributes(const std::string& field, const Value& value, CredentialProvider& out) {
+Result<void> read_token_attributes(const std::string& field, const Value& value,
+                                   CredentialProvider& out) {
   SKIFF_CHECK(check_known(
       field, value,
       {"serviceAccountTokenAudience", "requireServiceAccount", "cacheType",

@@ -15,7 +15,9 @@ constexpr std::size_t kMaxFileName = 255;
 std::string owned_logs(const std::string& root_dir) { return root_dir + "/pod-logs"; }
 
 // Returns /var/log/containers for /var/log/pods.
-fs::path container_links_directory(const fs::path& pods_dir) { return pods_dir.parent_path() / "containers"; }
+fs::path container_links_directory(const fs::path& pods_dir) {
+  return pods_dir.parent_path() / "containers";
+}
 
 Result<void> make_symlink(const fs::path& target, const fs::path& link) {
   std::error_code ec;
@@ -49,7 +51,8 @@ Result<void> link_container_log(const Options& options, const runtime::SandboxCo
   std::string name =
       pod.name + "_" + pod.name_space + "_" + container.config.name + "-" + container.id;
   name.resize(std::min(name.size(), kMaxFileName - kSuffix.size()));
-  return make_symlink(container.log_path, container_links_directory(options.log_dir) / (name += kSuffix));
+  return make_symlink(container.log_path,
+                      container_links_directory(options.log_dir) / (name += kSuffix));
 }
 
 void remove_container_log(const Options& options, const runtime::ContainerStatus& container) {

@@ -84,8 +84,8 @@ class RemoteCommand {
   std::optional<Descriptor> input_;
   std::optional<Output> out_;
   std::optional<Output> err_;
-  bool finishing_ = false;   // finish() was called; the outputs are being drained
-  int open_outputs_ = 0;  // outputs that have not reached EOF
+  bool finishing_ = false;  // finish() was called; the outputs are being drained
+  int open_outputs_ = 0;    // outputs that have not reached EOF
   Signal output_done_;
   TerminalSizeReader sizes_;
   TaskGroup tasks_;

@@ -174,7 +174,7 @@ Task<VolumeManager::UsageByPod> VolumeManager::usage(std::vector<PodPtr> pods) {
 }
 
 Task<Result<std::string>> VolumeManager::set_up_local(PodPtr pod,
-                                                    Ptr<corev1::PersistentVolume> volume) {
+                                                      Ptr<corev1::PersistentVolume> volume) {
   const auto spec = volume->spec();
   const std::string pod_path =
       volume_directory(root_, pod->uid(), VolumeType::local) + volume->name();

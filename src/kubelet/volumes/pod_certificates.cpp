@@ -95,8 +95,8 @@ Task<Result<void>> PodCertificates::advance(PodPtr pod, corev1::PodCertificatePr
 Task<Result<PodCertificates::Request>> PodCertificates::create_request(
     PodPtr pod, corev1::PodCertificateProjection source) {
   const corev1::PodSpec pod_spec = pod->spec();
-  auto reading_account =
-      client_.get(client::resources::kServiceAccounts.at(pod->ns(), pod_spec.service_account_name()));
+  auto reading_account = client_.get(
+      client::resources::kServiceAccounts.at(pod->ns(), pod_spec.service_account_name()));
   SKIFF_CO_TRY(const ObjectPtr account, co_await std::move(reading_account));
   auto reading_node = client_.get(client::resources::kNodes.at("", pod_spec.node_name()));
   SKIFF_CO_TRY(const ObjectPtr node, co_await std::move(reading_node));

@@ -154,7 +154,7 @@ VolumeManager::VolumeManager(Env env, client::Client& client, ObjectCache& objec
       memory_(memory.empty() ? root_ : std::move(memory)) {}
 
 const VolumeManager::VolumePath* VolumeManager::find_volume_path(const std::string& uid,
-                                                          const std::string& volume) const {
+                                                                 const std::string& volume) const {
   const auto pod_paths = volume_paths_.find(uid);
   if (pod_paths == volume_paths_.end()) return nullptr;
   const auto it = pod_paths->second.find(volume);

@@ -248,7 +248,7 @@ Task<void> UserspaceProxy::State::relay_client(ListenerPtr listener, int fd) {
 
 // Assigns the virtual IPs in the Service network namespace.
 Task<void> UserspaceProxy::State::sync_service_addresses(std::set<IpAddress> addresses,
-                                          std::set<IpAddress> other_nodes) {
+                                                         std::set<IpAddress> other_nodes) {
   auto inspect = [] { return own_addresses(); };
   auto found = co_await env.blocking->run(std::move(inspect));
   if (found) own = std::move(*found);

@@ -168,7 +168,8 @@ Result<void> check_pod_security(Call& call, const AdmissionRequest& request) {
   const ItemPtr ns = call.core.find_for(call.context, "namespaces", "", request.target->ns);
   const Policies& defaults = call.core.options.admission->pod_security;
   // Fast path: most namespaces have no Pod Security labels, so avoid parsing them.
-  if (!ns || (ns->value.find(kPodSecurityPrefix) == std::string::npos && is_privileged_policy(defaults)))
+  if (!ns ||
+      (ns->value.find(kPodSecurityPrefix) == std::string::npos && is_privileged_policy(defaults)))
     return {};
   const Value& subject = pod ? *request.object : *pod_template;
   if (is_exempt(call, subject)) return {};

@@ -139,7 +139,8 @@ void read_roles(std::string_view table, Roles& roles) {
     if (!indented) {
       const std::size_t in = line.find(kIn);
       const bool local = in != std::string_view::npos;
-      role = &find_or_add_role(roles, line.substr(0, in), local ? line.substr(in + kIn.size()) : "");
+      role =
+          &find_or_add_role(roles, line.substr(0, in), local ? line.substr(in + kIn.size()) : "");
       continue;
     }
     rule += line;

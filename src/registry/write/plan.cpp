@@ -63,7 +63,7 @@ Result<void> report_unknown(const Target& target, const Value& doc,
 
 // Checks kind and apiVersion, and sets them where the request may leave them out.
 Result<void> check_and_set_type_meta(const Target& target, Value& doc, std::string_view kind,
-                        std::string_view api_version, const Write* patch) {
+                                     std::string_view api_version, const Write* patch) {
   const bool merged = patch && patch->patch_type != api::PatchType::apply;
   // Upstream copies the result of a strategic merge patch into the expected type.
   const bool ignored = merged && patch->patch_type == api::PatchType::strategic;
@@ -193,7 +193,7 @@ Result<void> decode_subresource_request(Write& write, const WriteContext& contex
 }  // namespace
 
 Result<void> decode_document(const Target& target, const api::Type& type, Value& doc,
-                           const WriteContext& context, const Write* patch) {
+                             const WriteContext& context, const Write* patch) {
   const api::Resource& resource = *target.resource;
   if (!doc.is_object()) {
     return bad_request("the object provided is unrecognized (must be of type " +
@@ -332,8 +332,8 @@ ItemPtr success_status(const Target&, const ItemPtr& item) {
   return make_item(item->key, kSuccess, item->created, item->modified);
 }
 
-Result<void> check_update_preconditions(const api::Resource& resource, const Value& doc, const Value& old,
-                           Plan& plan) {
+Result<void> check_update_preconditions(const api::Resource& resource, const Value& doc,
+                                        const Value& old, Plan& plan) {
   const auto metadata = api::object_meta(doc), was = api::object_meta(old);
   const std::string& name = was.name();
   const std::string& uid = metadata.uid();

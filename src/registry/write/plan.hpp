@@ -111,7 +111,7 @@ Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan);
 // Decodes `doc` as the target's kind: shape, unknown fields, kind and apiVersion, namespace.
 // `patch` is the write that produced `doc`, for messages; null if the client sent `doc` itself.
 Result<void> decode_document(const Target& target, const api::Type& type, Value& doc,
-                           const WriteContext& context, const Write* patch = nullptr);
+                             const WriteContext& context, const Write* patch = nullptr);
 // Fails unless `doc` has the name that the URL has.
 Result<void> check_name(const Target& target, const Value& doc);
 // Validates a document in its storage version, and reports warnings.
@@ -120,8 +120,8 @@ Result<void> check_document(Call& call, const Value& doc, const Value* old);
 // deletion.
 Result<void> replace(Call& call, Plan& plan);
 // Fails if `doc` names another resourceVersion or UID than `old` has.
-Result<void> check_update_preconditions(const api::Resource& resource, const Value& doc, const Value& old,
-                           Plan& plan);
+Result<void> check_update_preconditions(const api::Resource& resource, const Value& doc,
+                                        const Value& old, Plan& plan);
 // Marks plan.replaces for deletion or removes it, for DELETE and evictions. `doc` is that object,
 // possibly modified.
 Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options, Plan& plan);

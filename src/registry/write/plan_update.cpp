@@ -408,7 +408,8 @@ bool names_managed_fields(api::PatchType type, const Value& patch) {
   if (type != api::PatchType::json) return patch["metadata"].has("managedFields");
   const auto operations = patch.items();
   return std::any_of(operations.begin(), operations.end(), [](const Value& operation) {
-    return api::admissionv1::PatchOperation(operation).path().starts_with("/metadata/managedFields");
+    return api::admissionv1::PatchOperation(operation).path().starts_with(
+        "/metadata/managedFields");
   });
 }
 

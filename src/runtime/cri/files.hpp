@@ -119,11 +119,12 @@ struct PreparedContainer {
   std::int64_t user = 0, group = 0;
   std::vector<std::int64_t> groups;
 };
-Result<PreparedContainer> prepare_container(const ContainerContext& context, const HostPaths& paths);
+Result<PreparedContainer> prepare_container(const ContainerContext& context,
+                                            const HostPaths& paths);
 // Rebuilds the plan from the bundle, after a restart between create and start.
 Result<LaunchPlan> load_plan(const ContainerContext& context);
-Result<LaunchPlan> exec_plan(const ContainerContext& context, const std::vector<std::string>& command,
-                             bool tty);
+Result<LaunchPlan> exec_plan(const ContainerContext& context,
+                             const std::vector<std::string>& command, bool tty);
 // Idempotent.
 Result<void> remove_container_files(const Layout& layout, const SandboxConfig& sandbox,
                                     const std::string& sandbox_id, const std::string& id,

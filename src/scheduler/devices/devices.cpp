@@ -184,7 +184,8 @@ ResourceClasses Devices::requested_extended_resources(const PodInfo& pod) const 
 }
 
 bool Devices::needs_devices(const PodInfo& pod) const {
-  return !pod.object->spec().resource_claims().empty() || !requested_extended_resources(pod).empty();
+  return !pod.object->spec().resource_claims().empty() ||
+         !requested_extended_resources(pod).empty();
 }
 
 std::vector<std::string> Devices::claim_names(corev1::Pod pod) {
@@ -323,7 +324,8 @@ Task<Result<void>> Devices::create_extended_resource_claim(PodInfoPtr pod) {
   patch.edit().metadata().set_uid(pod->uid);
   const auto status = patch.edit().status().extended_resource_claim_status();
   // The claim lacks the resources that the node advertises itself.
-  const ExtendedResourceClaim all = extended_resource_claim(*pod->object, requested_extended_resources(*pod));
+  const ExtendedResourceClaim all =
+      extended_resource_claim(*pod->object, requested_extended_resources(*pod));
   for (const auto& mapping : all.mappings) {
     const auto is_mapped = [&](auto request) { return request.name() == mapping->request_name(); };
     if (std::ranges::any_of(claim->spec().devices().requests(), is_mapped))

@@ -187,8 +187,8 @@ Result<void> SqliteFile::prepare() {
   const std::pair<Statement*, const char*> statements[] = {
       {&begin_, "BEGIN IMMEDIATE"},
       {&commit_, "COMMIT"},
-      {&insert_,
-       "INSERT INTO records(" SKIFF_RECORD_COLUMNS ") VALUES(?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)"},
+      {&insert_, "INSERT INTO records(" SKIFF_RECORD_COLUMNS
+                 ") VALUES(?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)"},
       {&delete_, "DELETE FROM records WHERE revision=?1 RETURNING previous, flags"},
       {&previous_of_, "SELECT previous FROM records WHERE revision=?1"},
       {&write_metadata_,
@@ -198,7 +198,8 @@ Result<void> SqliteFile::prepare() {
        "SELECT revision, previous, time, flags FROM records WHERE revision>?1"
        " ORDER BY revision LIMIT ?2"},
       // Volatile records have no history.
-      {&superseded_, "SELECT " SKIFF_RECORD_COLUMNS " FROM records WHERE revision=?1 AND (flags & 2)=0"},
+      {&superseded_,
+       "SELECT " SKIFF_RECORD_COLUMNS " FROM records WHERE revision=?1 AND (flags & 2)=0"},
       {&insert_block_,
        "INSERT INTO history(ended, until, bytes, checksum, directory, rows)"
        " VALUES(?1, ?2, ?3, ?4, ?5, ?6)"},

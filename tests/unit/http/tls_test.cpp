@@ -42,7 +42,7 @@ struct Handshake {
 
 // Makes one request on a new connection, with the client's clock `ahead` of the real one.
 Task<Handshake> request_over_tls(Env env, const TlsContext* context, std::uint16_t port,
-                            Duration ahead = 0s, const char* groups = nullptr) {
+                                 Duration ahead = 0s, const char* groups = nullptr) {
   Scratch scratch;
   Stream stream(env.executor, *start_connect(resolve("127.0.0.1", port)->front()), scratch);
   const WallTime now = env.clock->wall() + std::chrono::floor<std::chrono::seconds>(ahead);

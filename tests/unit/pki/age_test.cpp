@@ -24,7 +24,7 @@ std::string encrypt(std::string_view text, std::size_t step = 10'000) {
 }
 
 Result<std::string> decrypt(std::string_view encrypted, std::string passphrase = "correct horse",
-                         std::size_t step = 7'777) {
+                            std::size_t step = 7'777) {
   AgeDecryptor opener(std::move(passphrase));
   std::string out;
   for (std::size_t at = 0; at < encrypted.size(); at += step) {

@@ -65,7 +65,7 @@ struct ListenerResult {
   std::string name;
   std::vector<std::string> kinds;  // supported route kinds
   std::size_t routes = 0;          // number of attached routes
-  std::uint16_t proxy_port = 0;     // at which the Gateway's addresses reach it; 0: none
+  std::uint16_t proxy_port = 0;    // at which the Gateway's addresses reach it; 0: none
   Conditions conditions;
 };
 

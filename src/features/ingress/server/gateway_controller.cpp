@@ -265,8 +265,9 @@ Task<Result<void>> GatewayController::sync_gateway(Ptr<gatewayv1::Gateway> gatew
     } else {
       const char* reason =
           result.requested_address.empty() ? "AddressNotAssigned" : "AddressNotUsable";
-      override_true_condition(result.conditions, {"Programmed", false, reason,
-                                 "The Gateway has no Service: " + address.error().message});
+      override_true_condition(
+          result.conditions,
+          {"Programmed", false, reason, "The Gateway has no Service: " + address.error().message});
       outcome->requeue_after = kGatewayPollPeriod;
     }
   }

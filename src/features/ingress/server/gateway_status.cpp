@@ -90,7 +90,8 @@ void apply_proxy_ports(ListenerResult& listener, std::span<const Ptr<corev1::Nod
     override_true_condition(listener.conditions, {"Accepted", false, "PortUnavailable", error});
     override_true_condition(listener.conditions, {"Programmed", false, "Pending", error});
   } else if (any_reports || is_own_port(listener.proxy_port)) {
-    override_true_condition(listener.conditions, {"Programmed", false, "Pending", "No node has opened the port"});
+    override_true_condition(listener.conditions,
+                            {"Programmed", false, "Pending", "No node has opened the port"});
   }
 }
 
@@ -116,7 +117,8 @@ void apply_proxy_ports(GatewayResult& result, std::span<const Ptr<corev1::Node>>
     if (is_programmed(listener)) apply_proxy_ports(listener, nodes);
   }
   if (std::ranges::any_of(result.listeners, is_programmed)) return;
-  override_true_condition(result.conditions, {"Programmed", false, "Pending", "No listener's port is open"});
+  override_true_condition(result.conditions,
+                          {"Programmed", false, "Pending", "No listener's port is open"});
 }
 
 Document<gatewayv1::GatewayClassStatus> class_status(gatewayv1::GatewayClass object, WallTime now) {

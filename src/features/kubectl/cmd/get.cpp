@@ -15,7 +15,8 @@ using api::Value;
 using api::metav1::Table;
 using api::metav1::WatchEvent;
 
-constexpr const char* kAcceptTable = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
+constexpr const char* kAcceptTable =
+    "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
 
 std::string query_of(const Request& r) {
   http::Query query;
@@ -241,7 +242,8 @@ Task<Result<int>> watch_changes(Session* s, NamedResource named, std::string rev
   http::ClientRequest request;
   named.name.clear();
   request.url = client::path_of(s->ref_of(named)) + "?" + query.to_string();
-  request.headers.add("Accept", prints_documents(s->request.output) ? "application/json" : kAcceptTable);
+  request.headers.add("Accept",
+                      prints_documents(s->request.output) ? "application/json" : kAcceptTable);
   SKIFF_CO_TRY(auto stream, co_await s->client.stream(std::move(request)));
   if (stream->status() >= 400) {
     SKIFF_CO_TRY(const std::string body, co_await stream->read_all(1U << 20U));

@@ -71,7 +71,8 @@ Value document(Generator& generator) {
   }
   if (!parts.empty()) out.set("parts", std::move(parts));
   if (generator.rarely()) out.set("words", Value::array({generator.letter(), generator.letter()}));
-  if (generator.below(2) == 0) out.set("labels", Value::object({{generator.letter(), generator.letter()}}));
+  if (generator.below(2) == 0)
+    out.set("labels", Value::object({{generator.letter(), generator.letter()}}));
   if (generator.rarely()) {
     if (Value inner = part(generator); !inner.empty()) out.set("inner", std::move(inner));
   }

@@ -245,7 +245,8 @@ TEST_CASE("merge patches are computed") {
     const Value original = json(c.original);
     const Value modified = json(c.modified);
     CHECK(to_json(create_merge_patch(original, modified)) == c.two_way);
-    CHECK(to_json(create_three_way_merge_patch(original, modified, json(c.current))) == c.three_way);
+    CHECK(to_json(create_three_way_merge_patch(original, modified, json(c.current))) ==
+          c.three_way);
     Value doc = original;
     merge_patch(doc, create_merge_patch(original, modified));
     CHECK(doc == modified);

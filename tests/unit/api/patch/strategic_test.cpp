@@ -285,7 +285,8 @@ TEST_CASE("strategic patches are computed") {
     REQUIRE(strategic_merge_patch(kRoot, doc, *patch).has_value());
     CHECK(doc == modified);
   }
-  CHECK(create_strategic_patch(kRoot, json(R"({"items":[{"name":"a"}]})"), json(R"({"items":[{"x":1}]})"))
+  CHECK(create_strategic_patch(kRoot, json(R"({"items":[{"name":"a"}]})"),
+                               json(R"({"items":[{"x":1}]})"))
             .error()
             .message == R"(map: {"x":1} does not contain declared merge key: name)");
 }
@@ -318,8 +319,8 @@ TEST_CASE("three-way strategic patches keep fields set by others") {
   };
   for (const Case& c : cases) {
     INFO(c.original << " to " << c.modified << " over " << c.current);
-    const auto patch =
-        create_three_way_strategic_patch(kRoot, json(c.original), json(c.modified), json(c.current));
+    const auto patch = create_three_way_strategic_patch(kRoot, json(c.original), json(c.modified),
+                                                        json(c.current));
     REQUIRE(patch.has_value());
     CHECK(*patch == json(c.patch));
     Value doc = json(c.current);

@@ -49,7 +49,8 @@ TEST_CASE("a proxy's password is only in a Secret of kube-system") {
 
   const HelmJobPlan trusted = plan_install(*system, kNoConfig, {}, settings);
   CHECK(api::to_json(trusted.job.json()).find("canary") == std::string::npos);
-  CHECK(dependency_of_kind(trusted, "Secret")["data"]["HTTPS_PROXY"].as_string() == base64_encode(url));
+  CHECK(dependency_of_kind(trusted, "Secret")["data"]["HTTPS_PROXY"].as_string() ==
+        base64_encode(url));
   for (const HelmJobPlan& plan :
        {plan_install(*tenant, kNoConfig, {}, settings), plan_uninstall(*tenant, settings),
         plan_uninstall(*system, settings)}) {
@@ -75,8 +76,8 @@ TEST_CASE("a HelmChart produces the Job that its image expects") {
   CHECK(variable(plan, "HTTP_PROXY") == "http://proxy");
   const Value& values = dependency_of_kind(plan, "Secret")["data"];
   CHECK(*base64_decode(values["HelmChartValuesContent"].as_string()) == "image: {tag: master}\n");
-  CHECK(dependency_of_kind(plan, "ClusterRoleBinding")["subjects"][std::size_t{0}]["name"].as_string() ==
-        "helm-web");
+  CHECK(dependency_of_kind(plan, "ClusterRoleBinding")["subjects"][std::size_t{0}]["name"]
+            .as_string() == "helm-web");
   CHECK(plan.job.json()["metadata"]["name"].as_string() == "helm-install-web");
 }
 

@@ -227,11 +227,14 @@ class PeerResponse final : public http::ResponseStream {
   http::Headers headers_;
 };
 
-Task<Result<std::unique_ptr<http::ResponseStream>>> serve_from_peer(ImageStore* store, LayerDigests layer,
-                                                         std::uint64_t offset, bool honest) {
+Task<Result<std::unique_ptr<http::ResponseStream>>> serve_from_peer(ImageStore* store,
+                                                                    LayerDigests layer,
+                                                                    std::uint64_t offset,
+                                                                    bool honest) {
   const auto fd = co_await store->open_compressed(std::move(layer));
   if (!fd) co_return fd.error();
-  std::unique_ptr<http::ResponseStream> response = std::make_unique<PeerResponse>(*fd, offset, honest);
+  std::unique_ptr<http::ResponseStream> response =
+      std::make_unique<PeerResponse>(*fd, offset, honest);
   co_return std::move(response);
 }
 
