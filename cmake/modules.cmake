@@ -17,21 +17,28 @@ target_link_libraries(skiff_cold_pch PRIVATE skiff::asio)
 target_compile_options(skiff_cold_pch PRIVATE ${SKIFF_COLD_OPTIONS})
 target_precompile_headers(skiff_cold_pch PRIVATE src/base/pch.hpp)
 
-# Adds one translation unit for each folder. CMake's own unity files hold absolute paths, which would keep checkouts from
-# sharing a ccache.
+# Adds the translation unit NAME, which includes the given sources by their paths below an include directory of TARGET.
+# CMake's own unity files hold absolute paths, which would keep checkouts from sharing a ccache.
+function(skiff_add_unit target name)
+  list(TRANSFORM ARGN REPLACE ".+" "#include \"\\0\"\n")
+  string(JOIN "" text ${ARGN})
+  set(path ${CMAKE_CURRENT_BINARY_DIR}/unity/${name}.cxx)
+  file(CONFIGURE OUTPUT ${path} CONTENT "${text}")
+  target_sources(${target} PRIVATE ${path})
+endfunction()
+
+# Adds one translation unit for each folder.
 function(skiff_add_unity_sources name)
   set(units)
   foreach(source IN LISTS ARGN)
     get_filename_component(unit ${name}/${source} DIRECTORY)
     list(APPEND units ${unit})
-    string(APPEND text_${unit} "#include \"${source}\"\n")
+    list(APPEND sources_${unit} ${source})
   endforeach()
   list(REMOVE_DUPLICATES units)
   foreach(unit IN LISTS units)
-    string(REPLACE "/" "." path ${unit})
-    set(path ${CMAKE_BINARY_DIR}/unity/${path}.cxx)
-    file(CONFIGURE OUTPUT ${path} CONTENT "${text_${unit}}")
-    target_sources(skiff_${name} PRIVATE ${path})
+    string(REPLACE "/" "." file_name ${unit})
+    skiff_add_unit(skiff_${name} ${file_name} ${sources_${unit}})
   endforeach()
 endfunction()
 

@@ -1,10 +1,9 @@
 # Tests that need a real kernel and root: containers, namespaces, cgroups. Each skips itself, saying
 # why, where it cannot run.
-add_executable(integration_runtime
-  runtime_main.cpp runtime_fixture.cpp runtime_lifecycle.cpp runtime_isolation.cpp
+add_executable(integration_runtime runtime_fixture.cpp)
+skiff_test_sources(integration_runtime runtime_main.cpp runtime_lifecycle.cpp runtime_isolation.cpp
   runtime_streams.cpp runtime_recovery.cpp runtime_limits.cpp)
 target_link_libraries(integration_runtime PRIVATE skiff_runtime Catch2::Catch2)
-target_include_directories(integration_runtime PRIVATE ${CMAKE_SOURCE_DIR}/tests)
 target_precompile_headers(integration_runtime REUSE_FROM skiff_test_pch)
 add_test(NAME integration.runtime COMMAND integration_runtime)
 set_tests_properties(integration.runtime PROPERTIES LABELS integration)

@@ -1,9 +1,12 @@
 # Deterministic simulation: docs/internals/simulation.md.
+# Both programs are optimized, because the linker keeps the first copy of each inline function, and an unoptimized copy
+# from here would slow down the code under test.
+add_compile_options(${SKIFF_COLD_OPTIONS})
 file(GLOB sim_sources CONFIGURE_DEPENDS *.cpp)
-add_executable(sim ${sim_sources})
+add_executable(sim)
+skiff_test_sources(sim ${sim_sources})
 target_link_libraries(sim PRIVATE skiff_raft skiff_apiserver)
-set_source_files_properties(node_api.cpp PROPERTIES INCLUDE_DIRECTORIES ${CMAKE_SOURCE_DIR}/tests)
-target_precompile_headers(sim REUSE_FROM skiff_test_pch)
+target_precompile_headers(sim REUSE_FROM skiff_cold_pch)
 
 # Three of four seeds simulate a cluster. The run is limited by seed count, not by time.
 add_test(NAME sim.seeds COMMAND sim --seed 1000 --seeds 250)
@@ -44,12 +47,11 @@ sim_plant_api(stale-read api-refusal)
 sim_plant_api(local-limits quota)
 sim_plant_api(blind-forward disruption-budget)
 
-# The whole cluster. It is optimized because the linker keeps the first copy of each inline function,
-# and an unoptimized copy from here would slow down the code under test.
+# The whole cluster.
 file(GLOB control_sources CONFIGURE_DEPENDS control/*.cpp)
-add_executable(control ${control_sources})
+add_executable(control)
+skiff_test_sources(control ${control_sources})
 target_link_libraries(control PRIVATE skiff_server skiff_simulated)
-target_compile_options(control PRIVATE ${SKIFF_COLD_OPTIONS})
 target_precompile_headers(control REUSE_FROM skiff_cold_pch)
 foreach(symbol mkdir rename symlink chmod remove mount _ZN5skiff12BlockingPoolC1Em
     socket bind connect getsockname getpeername RAND_bytes_ex RAND_priv_bytes_ex d2i_X509)

@@ -4,7 +4,7 @@
 
 #include "support/fixture.hpp"
 
-namespace skiff::agent {
+namespace skiff::agent::offline_store_test {
 namespace {
 
 struct NoEncryption final : store::Encryptor {
@@ -50,4 +50,4 @@ TEST_CASE("a namespace that fills the offline cache does not keep others out") {
   CHECK(keys(restarted) == kept);
 }
 
-}  // namespace skiff::agent
+}  // namespace skiff::agent::offline_store_test

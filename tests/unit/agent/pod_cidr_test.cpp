@@ -7,6 +7,8 @@
 #include "support/fake_client.hpp"
 #include "support/fixture.hpp"
 
+namespace pod_cidr_test {
+
 using namespace skiff;
 using namespace skiff::agent;
 using client::resources::kNodes;
@@ -140,3 +142,5 @@ TEST_CASE("a failed network set-up is retried and not saved") {
   const PodCidrFixture::Start again(w);
   CHECK_FALSE(again.began);
 }
+
+}  // namespace pod_cidr_test

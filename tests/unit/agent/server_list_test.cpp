@@ -8,6 +8,8 @@
 #include "support/fake_client.hpp"
 #include "support/fixture.hpp"
 
+namespace server_list_test {
+
 using namespace skiff;
 using namespace skiff::agent;
 using namespace skiff::test;
@@ -194,3 +196,5 @@ TEST_CASE("a tunnel leads to the kubelet and to pods") {
     CHECK_FALSE(membership::TunnelTarget::parse(text, options).has_value());
   }
 }
+
+}  // namespace server_list_test

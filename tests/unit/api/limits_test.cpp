@@ -5,7 +5,7 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/api/patch.hpp"
 
-namespace skiff::api {
+namespace skiff::api::limits_test {
 
 TEST_CASE("lookups in a large object follow every kind of change") {
   Value map;
@@ -64,4 +64,4 @@ TEST_CASE("CEL values of exponential size exceed the cost limit") {
   }
 }
 
-}  // namespace skiff::api
+}  // namespace skiff::api::limits_test

@@ -3,6 +3,8 @@
 
 #include "skiff/api/quantity.hpp"
 
+namespace quantity_test {
+
 using namespace skiff;
 using namespace skiff::api;
 
@@ -186,3 +188,5 @@ TEST_CASE("quantities are compared and added") {
   CHECK(Quantity::milli(2000).to_string() == "2");
   CHECK(Quantity::milli(-1).negative());
 }
+
+}  // namespace quantity_test

@@ -2,7 +2,7 @@
 
 #include <catch2/catch_test_macros.hpp>
 
-namespace skiff::api {
+namespace skiff::api::regex_test {
 namespace {
 
 std::string repeated_pattern(std::string_view part, int count) {
@@ -43,4 +43,4 @@ TEST_CASE("a cached pattern costs nothing, and its use selects the syntax") {
 }
 
 }  // namespace
-}  // namespace skiff::api
+}  // namespace skiff::api::regex_test

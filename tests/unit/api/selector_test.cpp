@@ -2,6 +2,8 @@
 
 #include "skiff/api/selector.hpp"
 
+namespace selector_test {
+
 using namespace skiff;
 using namespace skiff::api;
 
@@ -251,3 +253,5 @@ TEST_CASE("field selectors match") {
     CHECK(FieldSelector::parse(row.selector)->matches(pod) == row.matches);
   }
 }
+
+}  // namespace selector_test

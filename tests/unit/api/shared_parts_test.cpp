@@ -6,6 +6,8 @@
 
 #include "skiff/api/object.hpp"
 
+namespace shared_parts_test {
+
 using namespace skiff;
 using namespace skiff::api;
 
@@ -128,3 +130,5 @@ TEST_CASE("the cache of parts is bounded") {
   CHECK(found > 0);
   CHECK(found * 4000 <= 256 * 1024);
 }
+
+}  // namespace shared_parts_test

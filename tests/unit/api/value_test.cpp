@@ -4,6 +4,8 @@
 
 #include "skiff/api/object.hpp"
 
+namespace value_test {
+
 using namespace skiff;
 using namespace skiff::api;
 
@@ -177,3 +179,5 @@ TEST_CASE("the controller owner reference is found") {
   CHECK((*controller_of(v))["uid"].as_string() == "b");
   CHECK(controller_of(Value()) == nullptr);
 }
+
+}  // namespace value_test

@@ -5,7 +5,7 @@
 #include "cluster.hpp"
 #include "skiff/registry/admission.hpp"
 
-namespace skiff::test {
+namespace skiff::test::admission_test {
 namespace {
 
 const std::string kConfigMaps = "/api/v1/namespaces/default/configmaps";
@@ -108,4 +108,4 @@ TEST_CASE("a node may only report that the directory of its volume is used or mi
 }
 
 }  // namespace
-}  // namespace skiff::test
+}  // namespace skiff::test::admission_test

@@ -21,7 +21,7 @@ void* operator new(std::size_t size, const std::nothrow_t&) noexcept {
 void operator delete(void* p) noexcept { std::free(p); }
 void operator delete(void* p, std::size_t) noexcept { std::free(p); }
 
-namespace skiff::test {
+namespace skiff::test::allocations_test {
 namespace {
 
 std::size_t cost(Cluster& cluster, const Call& call, int status) {
@@ -62,4 +62,4 @@ TEST_CASE("requests allocate little") {
   CHECK(create < 120);
 }
 
-}  // namespace skiff::test
+}  // namespace skiff::test::allocations_test

@@ -6,6 +6,8 @@
 #include "skiff/http/server.hpp"
 #include "skiff/registry/direct_client.hpp"
 
+namespace clients_test {
+
 using namespace skiff;
 using api::Value;
 using client::Client;
@@ -255,3 +257,5 @@ secrets is forbidden: User "system:node:a" cannot list resource "secrets" in API
 configmaps is forbidden: User "system:node:a" cannot create resource "configmaps" in API group "" in the namespace "default"
 )");
 }
+
+}  // namespace clients_test

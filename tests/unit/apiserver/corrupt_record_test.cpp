@@ -3,7 +3,7 @@
 
 #include "cluster.hpp"
 
-namespace skiff::test {
+namespace skiff::test::corrupt_record_test {
 namespace {
 
 void store_raw_record(Cluster& cluster, std::string key, std::string value) {
@@ -76,4 +76,4 @@ TEST_CASE("corrupt built-in objects can be listed and deleted") {
   }
 }
 
-}  // namespace skiff::test
+}  // namespace skiff::test::corrupt_record_test

@@ -4,7 +4,7 @@
 
 #include "cluster.hpp"
 
-namespace skiff::test {
+namespace skiff::test::mutation_test {
 namespace {
 
 constexpr int kRounds = 3000;
@@ -118,4 +118,4 @@ TEST_CASE("malformed requests get a response") {
   CHECK(cluster.get("/api/v1/namespaces/default").status == 200);
 }
 
-}  // namespace skiff::test
+}  // namespace skiff::test::mutation_test

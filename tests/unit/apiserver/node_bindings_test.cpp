@@ -5,7 +5,7 @@
 
 #include "cluster.hpp"
 
-namespace skiff::test {
+namespace skiff::test::node_bindings_test {
 namespace {
 
 struct BindingsFixture {
@@ -88,4 +88,4 @@ TEST_CASE_METHOD(BindingsFixture, "a node name binding is pruned after its certi
   for (const char* name : {"registered", "renewed", "server", "x", "y"}) CHECK(is_bound(name));
 }
 
-}  // namespace skiff::test
+}  // namespace skiff::test::node_bindings_test

@@ -6,7 +6,7 @@
 #include "replicas.hpp"
 #include "skiff/registry/admission.hpp"
 
-namespace skiff::test {
+namespace skiff::test::replicas_test {
 namespace {
 
 const std::string kNamespace = "/api/v1/namespaces/default";
@@ -566,4 +566,4 @@ TEST_CASE("a write that is cancelled or loses leadership leaves nothing reserved
 }
 
 }  // namespace
-}  // namespace skiff::test
+}  // namespace skiff::test::replicas_test

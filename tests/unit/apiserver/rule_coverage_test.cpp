@@ -2,6 +2,8 @@
 
 #include "authz/rbac.hpp"
 
+namespace rule_coverage_test {
+
 TEST_CASE("the escalation check covers a cross product without enumerating it") {
   using skiff::apiserver::PolicyRule;
   std::vector<std::string> many;
@@ -17,3 +19,5 @@ TEST_CASE("the escalation check covers a cross product without enumerating it") 
   CHECK_FALSE(PolicyRule::covered(requested, {&most_verbs, &last_verb}, enough));
   CHECK_FALSE(enough.exceeded());
 }
+
+}  // namespace rule_coverage_test

@@ -1,7 +1,7 @@
 // Runs every script in testdata.
 #include "script.hpp"
 
-namespace skiff::test {
+namespace skiff::test::script_test {
 
 TEST_CASE("scripted requests and responses") {
   for (const auto& entry : std::filesystem::directory_iterator(SKIFF_TESTDATA)) {
@@ -10,4 +10,4 @@ TEST_CASE("scripted requests and responses") {
   }
 }
 
-}  // namespace skiff::test
+}  // namespace skiff::test::script_test

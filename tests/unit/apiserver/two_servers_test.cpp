@@ -4,7 +4,7 @@
 
 #include "cluster.hpp"
 
-namespace skiff::test {
+namespace skiff::test::two_servers_test {
 namespace {
 
 constexpr const char* kRoles = "/apis/rbac.authorization.k8s.io/v1/namespaces/default/roles";
@@ -92,4 +92,4 @@ TEST_CASE("two permitted patches cannot combine into an RBAC escalation") {
   CHECK_FALSE(both_merged);
 }
 
-}  // namespace skiff::test
+}  // namespace skiff::test::two_servers_test

@@ -8,6 +8,8 @@
 
 #include "skiff/base/files.hpp"
 
+namespace atomic_file_test {
+
 using namespace skiff;
 namespace fs = std::filesystem;
 
@@ -67,3 +69,5 @@ TEST_CASE_METHOD(ExistingFile, "AtomicFile does not follow a symlink at its temp
   CHECK(*files::read(path) == "old");
   CHECK(*files::read(directory + "/other") == "new");
 }
+
+}  // namespace atomic_file_test

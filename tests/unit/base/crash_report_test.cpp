@@ -11,6 +11,8 @@
 #include "skiff/base/program.hpp"
 #include "skiff/base/supervisor.hpp"
 
+namespace crash_report_test {
+
 using namespace skiff;
 
 namespace {
@@ -80,3 +82,5 @@ TEST_CASE("the stack of a signal in a linker stub includes the stub's callers") 
   // The signal handler and the interrupted instruction account for at most five frames.
   CHECK(std::ranges::count(report.substr(report.find("stack:")), ' ') > 8);
 }
+
+}  // namespace crash_report_test

@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace fnv_test {
+
 using namespace skiff;
 
 TEST_CASE("FNV-1a values are stable") {
@@ -14,3 +16,5 @@ TEST_CASE("FNV-1a values are stable") {
   STATIC_CHECK(fnv1a_32("\xff") == 0x7a0b824eU);
   STATIC_CHECK(fnv1a_64("\xff") == 0xaf64724c8602eb6eU);
 }
+
+}  // namespace fnv_test

@@ -5,7 +5,7 @@
 
 #include "support/loop.hpp"
 
-namespace skiff::test {
+namespace skiff::test::isolated_calls_test {
 namespace {
 
 // Real threads, with virtual time for the limits.
@@ -80,4 +80,4 @@ TEST_CASE("a retry joins the isolated call in progress") {
   CHECK(second->value() == 2);
 }
 
-}  // namespace skiff::test
+}  // namespace skiff::test::isolated_calls_test

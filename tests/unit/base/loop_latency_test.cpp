@@ -5,6 +5,8 @@
 #include <catch2/catch_test_macros.hpp>
 #include <thread>
 
+namespace loop_latency_test {
+
 using namespace skiff;
 
 TEST_CASE("the longest event loop iteration is measured") {
@@ -25,3 +27,5 @@ TEST_CASE("the longest event loop iteration is measured") {
   }
   CHECK(LoopLatency::longest() == Duration{});
 }
+
+}  // namespace loop_latency_test

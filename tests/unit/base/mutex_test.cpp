@@ -5,6 +5,8 @@
 #include "skiff/base/mutex.hpp"
 #include "skiff/base/scope_exit.hpp"
 
+namespace mutex_test {
+
 using namespace skiff;
 
 TEST_CASE("a mutex admits one task at a time, and cancellation releases it") {
@@ -57,3 +59,5 @@ TEST_CASE("an error from errno has a reason, which annotate keeps") {
   CHECK(error.reason != ErrorReason::from_errno(ENOENT));
   CHECK(error.reason != ErrorReason());
 }
+
+}  // namespace mutex_test

@@ -6,7 +6,7 @@
 #include "skiff/base/memory.hpp"
 #include "skiff/base/step_limit.hpp"
 
-namespace skiff {
+namespace skiff::offload_test {
 namespace {
 
 struct Offloading {
@@ -133,4 +133,4 @@ TEST_CASE("offload: in a simulation, a step suspends its caller and runs on the 
 }
 
 }  // namespace
-}  // namespace skiff
+}  // namespace skiff::offload_test

@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace protobuf_reader_test {
+
 TEST_CASE("malformed protobuf is an error") {
   for (const char* bytes : {
            "",                                                  // no field
@@ -21,3 +23,5 @@ TEST_CASE("malformed protobuf is an error") {
   CHECK_FALSE(skiff::ProtobufReader("\x80").varint().has_value());
   CHECK(skiff::ProtobufReader("\x0a\x01g").next().value().bytes == "g");
 }
+
+}  // namespace protobuf_reader_test

@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace shares_test {
+
 using namespace skiff;
 
 namespace {
@@ -73,3 +75,5 @@ TEST_CASE("the holder of a revoked lease is notified") {
   io.poll();
   CHECK(tasks.size() == 0);
 }
+
+}  // namespace shares_test

@@ -4,6 +4,8 @@
 #include "skiff/base/supervisor.hpp"
 #include "support/loop.hpp"
 
+namespace supervisor_test {
+
 using namespace skiff;
 
 namespace {
@@ -122,3 +124,5 @@ TEST_CASE("an activity follows its task across suspensions") {
   CHECK(matches == 6);
   CHECK(Activity::current() == nullptr);
 }
+
+}  // namespace supervisor_test

@@ -3,6 +3,8 @@
 #include "skiff/base/clock.hpp"
 #include "skiff/base/task.hpp"
 
+namespace task_test {
+
 using namespace skiff;
 
 TEST_CASE("sleepers wake in order under virtual time") {
@@ -238,3 +240,5 @@ TEST_CASE("a calendar deadline follows steps of the wall clock") {
   clock.run_for(io, 0s);
   CHECK(group.size() == 0);
 }
+
+}  // namespace task_test

@@ -2,7 +2,7 @@
 
 #include <catch2/catch_test_macros.hpp>
 
-namespace skiff {
+namespace skiff::terminal_test {
 namespace {
 
 TEST_CASE("control characters are escaped") {
@@ -22,4 +22,4 @@ TEST_CASE("text is not escaped") {
 }
 
 }  // namespace
-}  // namespace skiff
+}  // namespace skiff::terminal_test

@@ -3,6 +3,8 @@
 #include <catch2/catch_test_macros.hpp>
 #include <vector>
 
+namespace text_test {
+
 using namespace skiff;
 
 TEST_CASE("case conversion affects only ASCII letters") {
@@ -99,3 +101,5 @@ TEST_CASE("parse_integer accepts only a complete decimal number in range") {
   CHECK_FALSE(parse_integer<std::uint16_t>("65536").has_value());
   CHECK_FALSE(parse_integer<unsigned>("-1").has_value());
 }
+
+}  // namespace text_test

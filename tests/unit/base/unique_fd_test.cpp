@@ -4,6 +4,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace unique_fd_test {
+
 using skiff::UniqueFd;
 
 TEST_CASE("UniqueFd closes only the descriptor that it still owns") {
@@ -26,3 +28,5 @@ TEST_CASE("UniqueFd closes only the descriptor that it still owns") {
   }
   CHECK_FALSE(is_open(ends[1]));
 }
+
+}  // namespace unique_fd_test

@@ -12,6 +12,8 @@
 #include "skiff/base/random.hpp"
 #include "skiff/base/seconds.hpp"
 
+namespace values_test {
+
 using namespace skiff;
 
 TEST_CASE("times are read and written as RFC 3339") {
@@ -127,3 +129,5 @@ TEST_CASE("the time until a clamped timestamp fits into a Duration") {
   CHECK(Duration(now - parse_clamped_time("0001-01-01T00:00:00Z").value()) > 24h * 365 * 100);
   CHECK_FALSE(parse_clamped_time("soon").has_value());
 }
+
+}  // namespace values_test

@@ -2,6 +2,8 @@
 
 #include "skiff/cli/flags.hpp"
 
+namespace flags_test {
+
 using namespace skiff;
 using cli::Flags;
 
@@ -91,3 +93,5 @@ TEST_CASE("help lists flags under their headings and merges a repeated heading")
         "Second:\n"
         "      --longer  two\n");
 }
+
+}  // namespace flags_test

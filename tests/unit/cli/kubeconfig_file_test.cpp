@@ -9,6 +9,8 @@
 #include "skiff/cli/kubeconfig_file.hpp"
 #include "support/fixture.hpp"
 
+namespace kubeconfig_file_test {
+
 using namespace skiff;
 using namespace skiff::cli;
 using api::Value;
@@ -139,3 +141,5 @@ TEST_CASE("kubeconfig: files are replaced atomically") {
   }
   CHECK(left == 0);
 }
+
+}  // namespace kubeconfig_file_test

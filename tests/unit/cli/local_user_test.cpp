@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace local_user_test {
+
 using skiff::cli::find_user;
 
 TEST_CASE("users are found by UID despite malformed entries") {
@@ -21,3 +23,5 @@ TEST_CASE("users are found by UID despite malformed entries") {
   CHECK_FALSE(find_user(passwd, 100).has_value());
   CHECK_FALSE(find_user("", 0).has_value());
 }
+
+}  // namespace local_user_test

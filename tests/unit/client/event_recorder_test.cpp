@@ -5,6 +5,8 @@
 
 #include "skiff/client/reconcile.hpp"
 
+namespace event_recorder_test {
+
 using namespace skiff;
 using api::Value;
 using test::FakeClient;
@@ -154,3 +156,5 @@ TEST_CASE("a namespace that fills the queue does not keep out the Events of anot
   CHECK(events.size() == 1000);
   CHECK(std::ranges::count_if(events, [](const auto& event) { return event->ns() == "b"; }) == 1);
 }
+
+}  // namespace event_recorder_test

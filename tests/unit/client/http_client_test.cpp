@@ -6,6 +6,8 @@
 
 #include "skiff/http/server.hpp"
 
+namespace http_client_test {
+
 using namespace skiff;
 using api::Value;
 using client::HttpClient;
@@ -323,3 +325,5 @@ TEST_CASE("a task can be cancelled after writing a batch") {
   };
   f.run(stop_it(&f, write_and_wait(&f)));
 }
+
+}  // namespace http_client_test

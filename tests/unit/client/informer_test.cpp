@@ -5,6 +5,8 @@
 
 #include "skiff/client/informer.hpp"
 
+namespace informer_test {
+
 using namespace skiff;
 using api::ObjectPtr;
 using api::Value;
@@ -139,3 +141,5 @@ TEST_CASE("other tasks run during a large first list, and a handler added then m
   CHECK(std::max(largest_step, kCount - cached) == 100);
   CHECK(handled == kCount);
 }
+
+}  // namespace informer_test

@@ -6,6 +6,8 @@
 #include "support/fake_client.hpp"
 #include "support/loop.hpp"
 
+namespace rate_limit_test {
+
 using namespace skiff;
 
 namespace {
@@ -131,3 +133,5 @@ TEST_CASE("a key that fails with work left is retried with backoff and not repor
   CHECK(r.runs < 20);
   CHECK(r.incidents.empty());
 }
+
+}  // namespace rate_limit_test

@@ -5,6 +5,8 @@
 
 #include "skiff/client/reconcile.hpp"
 
+namespace reconcile_test {
+
 using namespace skiff;
 using api::ObjectPtr;
 using api::Value;
@@ -145,3 +147,5 @@ TEST_CASE("exceptions in a reconciler or an informer handler are contained") {
   CHECK(metrics.find("failures_total{component=\"copier\"} 3") != std::string::npos);
   CHECK(metrics.find("failures_total{component=\"informer\"} 2") != std::string::npos);
 }
+
+}  // namespace reconcile_test

@@ -8,6 +8,8 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/client/cached_resource.hpp"
 
+namespace resource_test {
+
 using namespace skiff;
 using api::Document;
 using api::Ptr;
@@ -97,3 +99,5 @@ TEST_CASE("a cached resource records its writes, and skips those that change not
   CHECK(!pods.get("a", "web"));
   CHECK(pods.get("a", "web")->name().empty());
 }
+
+}  // namespace resource_test

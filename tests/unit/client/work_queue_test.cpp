@@ -3,6 +3,8 @@
 #include "skiff/client/reconcile.hpp"
 #include "support/loop.hpp"
 
+namespace work_queue_test {
+
 using namespace skiff;
 using client::WorkQueue;
 using test::Loop;
@@ -147,3 +149,5 @@ TEST_CASE("a step of the wall clock makes delayed keys due") {
   loop.run(1h);
   CHECK(log == std::vector<std::string>{"a@2000", "b@62000"});
 }
+
+}  // namespace work_queue_test

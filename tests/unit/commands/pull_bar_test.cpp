@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace pull_bar_test {
+
 using skiff::commands::pull_bar;
 
 TEST_CASE("pull progress is displayed") {
@@ -11,3 +13,5 @@ TEST_CASE("pull progress is displayed") {
         "[" + half + std::string(20, ' ') + "] 1.5/3.0 MB");
   CHECK(pull_bar({"web", 9, 3}).starts_with("[" + half + half + "]"));
 }
+
+}  // namespace pull_bar_test

@@ -10,6 +10,8 @@
 #include "skiff/api/selector.hpp"
 #include "skiff/base/log.hpp"
 
+namespace incremental_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 namespace resources = client::resources;
@@ -288,3 +290,5 @@ TEST_CASE("the work for a changed pod does not depend on the number of pods") {
   });
   for (const auto& [controller, count] : examined) CHECK(count == 0);
 }
+
+}  // namespace incremental_test

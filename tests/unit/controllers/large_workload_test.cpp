@@ -7,6 +7,8 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/base/log.hpp"
 
+namespace large_workload_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 namespace resources = client::resources;
@@ -176,3 +178,5 @@ TEST_CASE("a foreground deletion does not scan all dependents whenever one is de
   CHECK_FALSE(c.api.find(kSet));
   CHECK(test::examined_objects(c.loop, "garbagecollector") < 100 * kCount);
 }
+
+}  // namespace large_workload_test

@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace objects_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -49,3 +51,5 @@ TEST_CASE("conditions keep their transition time while their status stays") {
   CHECK_FALSE(api::remove_condition(edit, "Ready"));
   CHECK(api::find_condition(status, "Ready").is_null());
 }
+
+}  // namespace objects_test

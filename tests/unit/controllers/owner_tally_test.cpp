@@ -8,6 +8,8 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/base/log.hpp"
 
+namespace owner_tally_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 namespace resources = client::resources;
@@ -309,3 +311,5 @@ TEST_CASE("a Job reaches its deadline on time while the creation of its pods kee
   w.loop.run(700s);
   CHECK(finished_condition(w).reason() == "DeadlineExceeded");
 }
+
+}  // namespace owner_tally_test

@@ -10,6 +10,8 @@
 #include "support/fake_client.hpp"
 #include "support/loop.hpp"
 
+namespace pod_tally_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 namespace resources = client::resources;
@@ -206,3 +208,5 @@ TEST_CASE("a pod in another namespace does not delay a Recreate rollout") {
   c.settle();
   CHECK(c.api.all(sets).size() == 2);
 }
+
+}  // namespace pod_tally_test

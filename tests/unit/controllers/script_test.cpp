@@ -6,6 +6,8 @@
 #include "script.hpp"
 #include "skiff/base/log.hpp"
 
+namespace script_test {
+
 namespace {
 
 std::string read(const std::filesystem::path& path) {
@@ -55,3 +57,5 @@ TEST_CASE("scripted controller scenarios") {
     CHECK(text == printed);
   }
 }
+
+}  // namespace script_test

@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace cache_test {
+
 using namespace skiff;
 using namespace skiff::dns;
 
@@ -84,3 +86,5 @@ TEST_CASE("the least recently used response is evicted") {
   CHECK_FALSE(cache.find(b, at(2)).has_value());
   CHECK(cache.find(c, at(2)).has_value());
 }
+
+}  // namespace cache_test

@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace message_test {
+
 using namespace skiff;
 using namespace skiff::dns;
 
@@ -107,3 +109,5 @@ TEST_CASE("hostile packets") {
   two[5] = 2;
   CHECK_FALSE(parse_message(two).has_value());
 }
+
+}  // namespace message_test

@@ -2,6 +2,8 @@
 
 #include "upstream.hpp"
 
+namespace settings_test {
+
 using namespace skiff;
 using namespace skiff::dns;
 
@@ -53,3 +55,5 @@ rewrites: |
   CHECK(s.host(name_from_text("a.b.lab.test").value())->front().to_string() == "192.0.2.1");
   CHECK(s.host(name_from_text("lab.test").value()) == nullptr);
 }
+
+}  // namespace settings_test

@@ -7,6 +7,8 @@
 #include "support/fake_client.hpp"
 #include "support/loop.hpp"
 
+namespace zone_test {
+
 using namespace skiff;
 using namespace skiff::dns;
 
@@ -187,3 +189,5 @@ TEST_CASE("names for which the cluster is authoritative") {
   CHECK_FALSE(owns("1.2.0.192.in-addr.arpa"));
   CHECK_FALSE(owns("in-addr.arpa"));
 }
+
+}  // namespace zone_test

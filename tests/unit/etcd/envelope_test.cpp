@@ -4,6 +4,8 @@
 
 #include "codec.hpp"
 
+namespace envelope_test {
+
 using namespace skiff;
 using namespace skiff::etcd;
 
@@ -147,3 +149,5 @@ TEST_CASE("watch events become one record for each transaction") {
   response.events = {event(pair(codec.keys.newest, "", 8)), event(pair(name, "junk", 8))};
   CHECK(assembler.feed(response).error().message.find("not written by skiff") != std::string::npos);
 }
+
+}  // namespace envelope_test

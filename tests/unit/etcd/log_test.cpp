@@ -3,6 +3,8 @@
 #include "codec.hpp"
 #include "fake_etcd.hpp"
 
+namespace log_test {
+
 using namespace skiff;
 using namespace skiff::etcd;
 using namespace skiff::etcd::test;
@@ -363,3 +365,5 @@ TEST_CASE("the leader can be cancelled") {
   };
   fixture.run(body);
 }
+
+}  // namespace log_test

@@ -2,6 +2,8 @@
 #include "envelope.hpp"
 #include "support/format_samples.hpp"
 
+namespace samples_test {
+
 TEST_CASE("samples: a value and a tombstone") {
   skiff::etcd::Envelope envelope;
   envelope.write_id = 5;
@@ -19,3 +21,5 @@ TEST_CASE("samples: a value and a tombstone") {
   const std::string tombstone = skiff::test::check_sample("etcd-tombstone", encode(envelope));
   CHECK(skiff::etcd::decode(tombstone).value().key == envelope.key);
 }
+
+}  // namespace samples_test

@@ -5,6 +5,8 @@
 #include "gateway.hpp"
 #include "skiff/etcd/etcd.hpp"
 
+namespace wire_test {
+
 using namespace skiff;
 using namespace skiff::etcd;
 
@@ -97,3 +99,5 @@ TEST_CASE("invalid options are rejected") {
   bad([](EtcdOptions& o) { o.tls.identity.certificate_pem = "x"; });
   bad([](EtcdOptions& o) { o.connections = 0; });
 }
+
+}  // namespace wire_test

@@ -6,6 +6,8 @@
 
 #include "skiff/grpc/message.hpp"
 
+namespace grpc_test {
+
 using namespace skiff;
 using grpc::Message;
 
@@ -97,3 +99,5 @@ TEST_CASE("messages round-trip") {
   }
   CHECK_FALSE(grpc::Fields::read(std::string(20, '\xff')).has_value());
 }
+
+}  // namespace grpc_test

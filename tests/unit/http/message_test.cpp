@@ -7,6 +7,8 @@
 
 #include "write.hpp"
 
+namespace message_test {
+
 using namespace skiff;
 using namespace skiff::http;
 
@@ -125,3 +127,5 @@ TEST_CASE("an option is on unless it is absent, 0 or false in any case") {
   }
   CHECK(on == "abcd");
 }
+
+}  // namespace message_test

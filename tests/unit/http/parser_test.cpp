@@ -4,6 +4,8 @@
 
 #include "skiff/base/random.hpp"
 
+namespace parser_test {
+
 using namespace skiff;
 using namespace skiff::http;
 
@@ -264,3 +266,5 @@ TEST_CASE("a response header may have bare LFs and no reason, however it is spli
     CHECK(ResponseParser(4096, false).feed(text).status == ParseStatus::failed);
   }
 }
+
+}  // namespace parser_test

@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace reverse_proxy_test {
+
 TEST_CASE("a proxy forwards only end-to-end headers and keeps their order") {
   skiff::http::Headers headers;
   headers.add("Set-Cookie", "a");
@@ -21,3 +23,5 @@ TEST_CASE("a proxy forwards only end-to-end headers and keeps their order") {
   }
   CHECK(forwarded == "Set-Cookie=a;X-One-More=b;Authorization=c;Set-Cookie=d;");
 }
+
+}  // namespace reverse_proxy_test

@@ -1,5 +1,7 @@
 #include "fixture.hpp"
 
+namespace stream_test {
+
 using namespace skiff;
 using namespace skiff::http;
 using namespace skiff::http::test;
@@ -257,3 +259,5 @@ TEST_CASE("long lists are streamed, with compression if accepted") {
   REQUIRE(server.listen().has_value());
   loop.run(body());
 }
+
+}  // namespace stream_test

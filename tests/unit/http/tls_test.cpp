@@ -5,6 +5,8 @@
 #include "fixture.hpp"
 #include "pem.hpp"
 
+namespace tls_test {
+
 using namespace skiff;
 using namespace skiff::http;
 using namespace skiff::http::test;
@@ -456,3 +458,5 @@ TEST_CASE("the end of a request is sent although the socket's buffer was full") 
   REQUIRE(server.listen().has_value());
   loop.run(body());
 }
+
+}  // namespace tls_test

@@ -4,6 +4,8 @@
 #include "eviction/storage_limits.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 
+namespace configuration_test {
+
 using namespace skiff;
 using namespace skiff::kubelet;
 
@@ -128,3 +130,5 @@ TEST_CASE("the default memory eviction threshold suits small machines") {
   CHECK(default_eviction_hard(256 << 20).starts_with("memory.available<25Mi,nodefs"));
   CHECK(default_eviction_hard(std::int64_t{8} << 30) == Options().eviction_hard);
 }
+
+}  // namespace configuration_test

@@ -8,6 +8,8 @@
 #include "support/loop.hpp"
 #include "volumes/volumes.hpp"
 
+namespace files_test {
+
 using namespace skiff;
 using namespace skiff::kubelet;
 namespace fs = std::filesystem;
@@ -206,3 +208,5 @@ TEST_CASE("log options are parsed") {
     CHECK_FALSE(ask(wrong).has_value());
   }
 }
+
+}  // namespace files_test

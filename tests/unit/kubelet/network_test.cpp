@@ -6,6 +6,8 @@
 
 #include "prober/actions.hpp"
 
+namespace network_test {
+
 using namespace skiff;
 using namespace skiff::kubelet;
 
@@ -66,3 +68,5 @@ TEST_CASE("a gRPC probe succeeds only for SERVING") {
   CHECK(server.probe("08").ends_with("not a valid protobuf message"));
   CHECK(server.probe("other").ends_with("code = NotFound desc = unknown service"));
 }
+
+}  // namespace network_test

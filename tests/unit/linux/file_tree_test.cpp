@@ -10,7 +10,7 @@
 
 #include "skiff/base/unique_fd.hpp"
 
-namespace skiff::sys {
+namespace skiff::sys::file_tree_test {
 
 TEST_CASE("a tree deeper than the descriptor limit is measured and removed") {
   constexpr std::uint64_t kDepth = 2500;  // also beyond PATH_MAX
@@ -47,4 +47,4 @@ TEST_CASE("a tree deeper than the descriptor limit is measured and removed") {
   CHECK(remove_tree(top).has_value());
 }
 
-}  // namespace skiff::sys
+}  // namespace skiff::sys::file_tree_test

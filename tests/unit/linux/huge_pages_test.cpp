@@ -9,6 +9,8 @@
 #include <memory>
 #include <vector>
 
+namespace huge_pages_test {
+
 using namespace skiff;
 
 namespace {
@@ -61,3 +63,5 @@ TEST_CASE("only completely resident memory is collapsed into huge pages") {
   CHECK(resident_pages(all, kPage) == all.size() / kPage - 1);
   CHECK(std::ranges::count(all, std::byte{7}) == std::ssize(all.subspan(kPage)));
 }
+
+}  // namespace huge_pages_test

@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace resolv_conf_test {
+
 using namespace skiff;
 
 TEST_CASE("resolv.conf(5)") {
@@ -21,3 +23,5 @@ TEST_CASE("resolv.conf(5)") {
   CHECK(conf.options == std::vector<std::string>{"ndots:2", "rotate", "edns0"});
   CHECK(sys::parse_resolv_conf("").servers.empty());
 }
+
+}  // namespace resolv_conf_test

@@ -12,6 +12,8 @@
 #include "skiff/linux/security.hpp"
 #include "skiff/linux/system.hpp"
 
+namespace security_test {
+
 using namespace skiff;
 using namespace skiff::sys;
 
@@ -247,3 +249,5 @@ TEST_CASE("mountinfo") {
   CHECK(!entries[1].shared);
   CHECK(entries[2].type == "tmpfs");
 }
+
+}  // namespace security_test

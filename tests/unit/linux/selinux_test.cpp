@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace selinux_test {
+
 using namespace skiff::sys;
 
 TEST_CASE("SELinux labels from a pod's options and the policy's defaults") {
@@ -20,3 +22,5 @@ TEST_CASE("SELinux labels from a pod's options and the policy's defaults") {
   CHECK(labels({{"level", "s0\",upperdir=/"}}, policy) == "refused");
   CHECK(labels({{"type", "t:s0"}}, policy) == "refused");
 }
+
+}  // namespace selinux_test

@@ -5,6 +5,8 @@
 #include "skiff/base/files.hpp"
 #include "support/fixture.hpp"
 
+namespace certificates_test {
+
 using namespace skiff;
 using namespace skiff::membership;
 using namespace skiff::test;
@@ -91,3 +93,5 @@ TEST_CASE("certificates are renewed while the server runs, long before they expi
   loop.run();
   CHECK(renewed.size() == 2);
 }
+
+}  // namespace certificates_test

@@ -4,7 +4,7 @@
 
 #include "support/fixture.hpp"
 
-namespace skiff::membership {
+namespace skiff::membership::cluster_version_test {
 namespace {
 
 using store::ClusterVersions;
@@ -68,4 +68,4 @@ TEST_CASE("cluster versions: a server neither starts nor continues at an unsuppo
 }
 
 }  // namespace
-}  // namespace skiff::membership
+}  // namespace skiff::membership::cluster_version_test

@@ -7,6 +7,8 @@
 
 #include "datastore.hpp"
 
+namespace datastore_test {
+
 using namespace skiff;
 using namespace skiff::membership;
 
@@ -44,3 +46,5 @@ TEST_CASE("etcd settings come from flags and the files that they name") {
   CHECK(etcd_options(options, "").error().message.find("--datastore-cafile") == 0);
   std::filesystem::remove_all(dir);
 }
+
+}  // namespace datastore_test

@@ -9,6 +9,8 @@
 #include "skiff/pki/certificate.hpp"
 #include "support/fixture.hpp"
 
+namespace encryption_test {
+
 using namespace skiff;
 using namespace skiff::membership;
 using namespace skiff::test;
@@ -215,3 +217,5 @@ TEST_CASE("reloading the key file never drops a key that is still needed") {
   }
   close(loop, *store);
 }
+
+}  // namespace encryption_test

@@ -2,6 +2,8 @@
 
 #include "skiff/membership/apiserver_endpoints.hpp"
 
+namespace endpoints_test {
+
 using namespace skiff::membership;
 
 TEST_CASE("the kubernetes Service lists reachable servers on one port") {
@@ -13,3 +15,5 @@ TEST_CASE("the kubernetes Service lists reachable servers on one port") {
         std::vector<std::string>{"https://10.0.0.3:7443"});
   CHECK(usable_endpoints({}, "https://10.0.0.1:6443").empty());
 }
+
+}  // namespace endpoints_test

@@ -8,6 +8,8 @@
 #include "skiff/pki/keys.hpp"
 #include "support/fixture.hpp"
 
+namespace join_test {
+
 using namespace skiff;
 using namespace skiff::membership;
 using namespace skiff::test;
@@ -176,3 +178,5 @@ TEST_CASE("cluster flags are checked against the data directory") {
   CHECK(refused.error().message.find("already contains a cluster") != std::string::npos);
   CHECK_FALSE(std::filesystem::exists(directory.path + "/server.json"));
 }
+
+}  // namespace join_test

@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace addresses_test {
+
 using namespace skiff;
 using namespace skiff::network;
 using netlink::IpAddress;
@@ -80,3 +82,5 @@ TEST_CASE("interface names fit the limit, and aliases identify the pod") {
     CHECK_FALSE(owner_of(other).has_value());
   }
 }
+
+}  // namespace addresses_test

@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace explain_test {
+
 using namespace skiff;
 using namespace skiff::network;
 using api::networkingv1::NetworkPolicy;
@@ -49,3 +51,5 @@ TEST_CASE("a denied connection names the responsible policies") {
   CHECK(reason(queue, front, 8080).starts_with("egress from shop/queue is limited"));
   CHECK(reason(nullptr, queue, 8080).starts_with("ingress to shop/queue is limited"));
 }
+
+}  // namespace explain_test

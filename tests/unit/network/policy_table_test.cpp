@@ -6,6 +6,8 @@
 
 #include "skiff/api/editor.hpp"
 
+namespace policy_table_test {
+
 using namespace skiff;
 using namespace skiff::network;
 using api::networkingv1::NetworkPolicy;
@@ -175,3 +177,5 @@ TEST_CASE("when the kernel refuses the table, only large policies fail closed") 
   CHECK_FALSE(table.disable_largest());
   CHECK(table.take_everything().chains.size() == 4);
 }
+
+}  // namespace policy_table_test

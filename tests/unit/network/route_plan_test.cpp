@@ -6,6 +6,8 @@
 #include "mtu.hpp"
 #include "skiff/api/codec.hpp"
 
+namespace route_plan_test {
+
 using namespace skiff;
 using namespace skiff::network;
 using netlink::IpAddress;
@@ -276,3 +278,5 @@ TEST_CASE("the pods' MTU follows the link of the node IP") {
   CHECK(pod_mtu({Encapsulation::automatic, vpn, 0}, kernel, false) == 1230);
   CHECK(pod_mtu({Encapsulation::automatic, vpn, 0}, kernel, true) == 1280);
 }
+
+}  // namespace route_plan_test

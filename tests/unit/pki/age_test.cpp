@@ -9,7 +9,7 @@
 #include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
-namespace skiff::pki {
+namespace skiff::pki::age_test {
 namespace {
 
 constexpr int kLowWorkFactor = 4;  // low scrypt work factor, for speed
@@ -176,4 +176,4 @@ TEST_CASE("excessive or unsupported headers are rejected") {
 }
 
 }  // namespace
-}  // namespace skiff::pki
+}  // namespace skiff::pki::age_test

@@ -11,6 +11,8 @@
 #include "skiff/base/files.hpp"
 #include "skiff/pki/key_pairs.hpp"
 
+namespace certificate_test {
+
 using namespace skiff;
 using namespace skiff::pki;
 namespace fs = std::filesystem;
@@ -227,3 +229,5 @@ TEST_CASE("a CA that lost its certificate keeps its key, and issued certificates
   fs::remove(dir.path + "/ca.key");
   CHECK_FALSE(ok(CertificateAuthority::load_or_create(clock, random, dir.path, "ca", "skiff-ca")));
 }
+
+}  // namespace certificate_test

@@ -6,6 +6,8 @@
 
 #include "ok.hpp"
 
+namespace encryption_test {
+
 using namespace skiff;
 using namespace skiff::pki;
 
@@ -121,3 +123,5 @@ TEST_CASE("key file parsing") {
     CHECK(refused.error().message.find("hunter2") == std::string::npos);
   }
 }
+
+}  // namespace encryption_test

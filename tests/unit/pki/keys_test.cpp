@@ -7,6 +7,8 @@
 #include "ok.hpp"
 #include "skiff/base/text.hpp"
 
+namespace keys_test {
+
 using namespace skiff;
 using namespace skiff::pki;
 
@@ -79,3 +81,5 @@ TEST_CASE("a signed token verifies with its key only, and not when changed") {
     CHECK_FALSE(ok(verify_token(bad, both)));
   }
 }
+
+}  // namespace keys_test

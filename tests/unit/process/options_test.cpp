@@ -7,6 +7,8 @@
 #include "skiff/cli/paths.hpp"
 #include "skiff/process/options.hpp"
 
+namespace options_test {
+
 using namespace skiff;
 using namespace skiff::process;
 
@@ -183,3 +185,5 @@ TEST_CASE("help names every flag") {
   REQUIRE(o.has_value());
   CHECK(o->help);
 }
+
+}  // namespace options_test

@@ -3,6 +3,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace token_file_test {
+
 using namespace skiff;
 using namespace skiff::process;
 
@@ -33,3 +35,5 @@ TEST_CASE("an invalid line in a token file is reported") {
   CHECK(message("one,a,1\ntwo,b") == "line 2: expected TOKEN,NAME,UID and \"GROUP,...\"");
   CHECK(message("one,a,1,\"x") == "line 1: unterminated quoted value");
 }
+
+}  // namespace token_file_test

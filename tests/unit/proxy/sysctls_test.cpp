@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace sysctls_test {
+
 using namespace skiff;
 using namespace skiff::proxy;
 
@@ -25,3 +27,5 @@ TEST_CASE("the conntrack table is sized as by kube-proxy") {
   CHECK(changes({262'144, 1024, true}).empty());
   CHECK(changes({6144, 6144, false}).empty());
 }
+
+}  // namespace sysctls_test

@@ -4,6 +4,8 @@
 
 #include "skiff/api/editor.hpp"
 
+namespace table_test {
+
 using namespace skiff;
 using namespace skiff::proxy;
 
@@ -217,3 +219,5 @@ TEST_CASE("UDP flows are stale when their endpoint is gone") {
     CHECK(is_stale(flow, udp) == c.stale);
   }
 }
+
+}  // namespace table_test

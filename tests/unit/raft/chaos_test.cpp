@@ -3,6 +3,8 @@
 // and all servers converge.
 #include "cluster.hpp"
 
+namespace chaos_test {
+
 using namespace skiff;
 using namespace skiff::raft;
 using namespace skiff::raft::test;
@@ -134,3 +136,5 @@ TEST_CASE("Raft under random faults", "[raft][chaos]") {
     CHECK(chaos.acknowledged.size() > 50);
   }
 }
+
+}  // namespace chaos_test

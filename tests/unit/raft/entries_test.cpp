@@ -9,6 +9,8 @@
 #include "skiff/base/random.hpp"
 #include "storage/segments.hpp"
 
+namespace entries_test {
+
 using namespace skiff;
 using namespace skiff::raft;
 namespace fs = std::filesystem;
@@ -290,3 +292,5 @@ TEST_CASE("large frames are split", "[raft][codec]") {
   CHECK_FALSE(decode_post("\x01\xff\xff\xff\xff").has_value());
   CHECK_FALSE(decode_post("\x03xxxx").has_value());
 }
+
+}  // namespace entries_test

@@ -8,6 +8,8 @@
 #include "skiff/raft/http_network.hpp"
 #include "skiff/store/store.hpp"
 
+namespace http_test {
+
 using namespace skiff;
 using namespace skiff::raft;
 namespace fs = std::filesystem;
@@ -266,3 +268,5 @@ TEST_CASE("three stores over SQLite, TLS and files", "[raft][http][stores]") {
   REQUIRE(old.has_value());
   CHECK((*old)->value == "from 2");
 }
+
+}  // namespace http_test

@@ -4,7 +4,7 @@
 #include "cluster.hpp"
 #include "frames.hpp"
 
-namespace skiff::raft::test {
+namespace skiff::raft::test::integrity_test {
 namespace {
 
 using store::LeaderRole;
@@ -365,4 +365,4 @@ TEST_CASE("followers learn of a commit without waiting for a heartbeat", "[raft]
 }
 
 }  // namespace
-}  // namespace skiff::raft::test
+}  // namespace skiff::raft::test::integrity_test

@@ -3,7 +3,7 @@
 
 #include "cluster.hpp"
 
-namespace skiff::raft::test {
+namespace skiff::raft::test::operations_test {
 namespace {
 
 RaftStatus status_at(Cluster& c, Id id) { return c.nodes[id].log->status(); }
@@ -174,4 +174,4 @@ TEST_CASE("a database is repaired unless the log continues from it", "[raft]") {
 }
 
 }  // namespace
-}  // namespace skiff::raft::test
+}  // namespace skiff::raft::test::operations_test

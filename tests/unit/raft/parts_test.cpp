@@ -15,6 +15,8 @@
 #include "support/loop.hpp"
 #include "transfers.hpp"
 
+namespace parts_test {
+
 using namespace skiff;
 using namespace skiff::raft;
 
@@ -370,3 +372,5 @@ TEST_CASE("a leader of an older term is told the durable log position") {
   CHECK(update.messages[0].rejected == 9);
   CHECK(update.messages[0].index == 9);
 }
+
+}  // namespace parts_test

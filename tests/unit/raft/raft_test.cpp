@@ -1,5 +1,7 @@
 #include "cluster.hpp"
 
+namespace raft_test {
+
 using namespace skiff;
 using namespace skiff::raft;
 using namespace skiff::raft::test;
@@ -555,3 +557,5 @@ TEST_CASE("an idle cluster sends few messages", "[raft]") {
   CHECK(c.links.sent - sent <= 60 * 7 * 4);
   CHECK(c.nodes[1].disk->writes + c.nodes[2].disk->writes == writes);
 }
+
+}  // namespace raft_test

@@ -3,7 +3,7 @@
 #include "posts.hpp"
 #include "support/format_samples.hpp"
 
-namespace skiff::raft {
+namespace skiff::raft::samples_test {
 namespace {
 
 using test::check_sample;
@@ -108,4 +108,4 @@ TEST_CASE("samples: a snapshot chunk, a fragment and a state report") {
 }
 
 }  // namespace
-}  // namespace skiff::raft
+}  // namespace skiff::raft::samples_test

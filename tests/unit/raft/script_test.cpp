@@ -19,6 +19,8 @@
 
 #include "cluster.hpp"
 
+namespace script_test {
+
 using namespace skiff;
 using namespace skiff::raft;
 using namespace skiff::raft::test;
@@ -205,3 +207,5 @@ TEST_CASE("scripted Raft scenarios", "[raft][script]") {
     }
   }
 }
+
+}  // namespace script_test

@@ -4,7 +4,7 @@
 
 #include "fixture.hpp"
 
-namespace skiff::test {
+namespace skiff::test::bench_test {
 namespace {
 
 constexpr int kPods = 10'000;
@@ -55,4 +55,4 @@ TEST_CASE("batches of pods and bindings", "[.bench]") {
   std::printf("selected lists of %d pods: %.0f/s\n", kPods, 100 / seconds_since(begin));
 }
 
-}  // namespace skiff::test
+}  // namespace skiff::test::bench_test

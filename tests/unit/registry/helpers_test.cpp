@@ -10,7 +10,7 @@
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"
 
-namespace skiff::registry {
+namespace skiff::registry::helpers_test {
 
 using test::parse;
 
@@ -219,4 +219,4 @@ TEST_CASE("autoscaling/v1 preserves v2-only fields") {
   CHECK(doc == before);
 }
 
-}  // namespace skiff::registry
+}  // namespace skiff::registry::helpers_test

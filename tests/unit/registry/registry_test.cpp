@@ -3,7 +3,7 @@
 
 #include "fixture.hpp"
 
-namespace skiff::test {
+namespace skiff::test::registry_test {
 namespace {
 
 using client::WatchEvent;
@@ -394,4 +394,4 @@ TEST_CASE("pods wait a moment for their namespace's default account") {
   f.run(group.join());
 }
 
-}  // namespace skiff::test
+}  // namespace skiff::test::registry_test

@@ -5,6 +5,8 @@
 #include "skiff/base/random.hpp"
 #include "steps.hpp"
 
+namespace protocol_test {
+
 using namespace skiff;
 using namespace skiff::runtime;
 using namespace skiff::runtime::protocol;
@@ -123,3 +125,5 @@ TEST_CASE("steps round-trip") {
   CHECK(cut.damaged());
   CHECK(describe(static_cast<Step>(999)).ends_with("Unknown step"));
 }
+
+}  // namespace protocol_test

@@ -3,7 +3,7 @@
 #include "steps.hpp"
 #include "support/format_samples.hpp"
 
-namespace skiff::runtime {
+namespace skiff::runtime::samples_test {
 
 TEST_CASE("samples: the shim's messages and fields") {
   std::string headers;
@@ -81,4 +81,4 @@ TEST_CASE("samples: the steps of a launch plan") {
   test::check_sample("shim-steps", writer.text("text").number(258).finish());
 }
 
-}  // namespace skiff::runtime
+}  // namespace skiff::runtime::samples_test

@@ -11,7 +11,7 @@
 
 #include "skiff/http/server.hpp"
 
-namespace skiff::s3 {
+namespace skiff::s3::bucket_test {
 namespace {
 
 namespace fs = std::filesystem;
@@ -283,4 +283,4 @@ TEST_CASE("invalid responses are rejected") {
 }
 
 }  // namespace
-}  // namespace skiff::s3
+}  // namespace skiff::s3::bucket_test

@@ -6,7 +6,7 @@
 #include "skiff/pki/keys.hpp"
 #include "xml.hpp"
 
-namespace skiff::s3 {
+namespace skiff::s3::parts_test {
 namespace {
 
 std::string signature(const SigningInput& request) {
@@ -150,4 +150,4 @@ TEST_CASE("S3 locations are parsed") {
 }
 
 }  // namespace
-}  // namespace skiff::s3
+}  // namespace skiff::s3::parts_test

@@ -3,6 +3,8 @@
 #include "builders.hpp"
 #include "framework.hpp"
 
+namespace configuration_test {
+
 using namespace skiff;
 using namespace skiff::scheduler;
 using builders::node;
@@ -125,3 +127,5 @@ TEST_CASE("a profile's own node affinity holds for every pod") {
   snapshot.set_node(*node("n", "{team: blue}"));
   CHECK(framework.schedule_pod(*pod("p"), snapshot, 0).node != nullptr);
 }
+
+}  // namespace configuration_test

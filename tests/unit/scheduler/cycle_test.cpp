@@ -10,7 +10,7 @@
 #include "builders.hpp"
 #include "preemption.hpp"
 
-namespace skiff::scheduler {
+namespace skiff::scheduler::cycle_test {
 namespace {
 
 class RandomCluster {
@@ -165,4 +165,4 @@ TEST_CASE("cached results for a pod template match a full scheduling cycle") {
   CHECK(victims > 500);
 }
 
-}  // namespace skiff::scheduler
+}  // namespace skiff::scheduler::cycle_test

@@ -9,6 +9,8 @@
 #include "support/fake_client.hpp"
 #include "support/loop.hpp"
 
+namespace devices_test {
+
 using namespace skiff;
 using namespace skiff::scheduler;
 using api::ObjectPtr;
@@ -432,3 +434,5 @@ TEST_CASE("a selector error on one node makes the pod unschedulable") {
   CHECK(f.message("p").find("claim a/c: selector #0: CEL runtime error: no such key: fast") !=
         std::string::npos);
 }
+
+}  // namespace devices_test

@@ -5,6 +5,8 @@
 #include "plugins/plugins.hpp"
 #include "skiff/base/random.hpp"
 
+namespace framework_test {
+
 using namespace skiff;
 using namespace skiff::scheduler;
 using builders::node;
@@ -319,3 +321,5 @@ TEST_CASE("a node that comes back still has its pods") {
   c.with(node("a"));
   CHECK(c.place(q) == "0/1 nodes are available: 1 Insufficient cpu.");
 }
+
+}  // namespace framework_test

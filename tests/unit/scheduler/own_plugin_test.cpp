@@ -7,6 +7,8 @@
 #include "support/fake_client.hpp"
 #include "support/loop.hpp"
 
+namespace own_plugin_test {
+
 using namespace skiff;
 using client::resources::kNodes;
 using client::resources::kPods;
@@ -235,3 +237,5 @@ TEST_CASE("an exception in a scheduling attempt fails only that pod") {
   CHECK(w.node_of("faulty").empty());
   CHECK(w.node_of("p") == "a");
 }
+
+}  // namespace own_plugin_test

@@ -2,6 +2,8 @@
 
 #include "builders.hpp"
 
+namespace pod_info_test {
+
 using namespace skiff;
 using namespace skiff::scheduler;
 using builders::pod;
@@ -227,3 +229,5 @@ status:
   CHECK(info.requests.milli_cpu == 2000);
   CHECK(info.requests.scalar.at("hugepages-2Mi") == 4 << 20);
 }
+
+}  // namespace pod_info_test

@@ -5,6 +5,8 @@
 #include "builders.hpp"
 #include "skiff/base/random.hpp"
 
+namespace preemption_test {
+
 using namespace skiff;
 using namespace skiff::scheduler;
 using builders::requesting;
@@ -169,3 +171,5 @@ TEST_CASE("the set of victims is sufficient and minimal") {
   }
   CHECK(made_room > 50);
 }
+
+}  // namespace preemption_test

@@ -4,6 +4,8 @@
 #include "queue.hpp"
 #include "support/loop.hpp"
 
+namespace queue_test {
+
 using namespace skiff;
 using namespace skiff::scheduler;
 using builders::pod;
@@ -185,3 +187,5 @@ TEST_CASE("a change of a PVC wakes only its users that wait for storage") {
   f.loop.run(10s);
   CHECK(f.pop() == "a");
 }
+
+}  // namespace queue_test

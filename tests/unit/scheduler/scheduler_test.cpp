@@ -5,6 +5,8 @@
 #include "support/fake_client.hpp"
 #include "support/loop.hpp"
 
+namespace scheduler_test {
+
 using namespace skiff;
 using namespace skiff::scheduler;
 using builders::requesting;
@@ -295,3 +297,5 @@ TEST_CASE("a WaitForFirstConsumer PVC gets a node that can provide its volume") 
   f.loop.run(5s);
   CHECK(notified("disks") == "n3");
 }
+
+}  // namespace scheduler_test

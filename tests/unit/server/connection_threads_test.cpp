@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace connection_threads_test {
+
 using skiff::server::default_connection_threads;
 
 TEST_CASE("the number of connection threads depends on the CPUs and the memory limit") {
@@ -12,3 +14,5 @@ TEST_CASE("the number of connection threads depends on the CPUs and the memory l
   CHECK(default_connection_threads(64, 256 * kMiB) == 1);
   CHECK(default_connection_threads(64, 128 * kMiB) == 0);
 }
+
+}  // namespace connection_threads_test

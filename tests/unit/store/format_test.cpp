@@ -6,7 +6,7 @@
 #include "skiff/store/snapshot.hpp"
 #include "snapshot_format.hpp"
 
-namespace skiff::store::testing {
+namespace skiff::store::testing::format_test {
 namespace {
 
 std::map<std::string, std::string> files_beside(const std::filesystem::path& path) {
@@ -61,4 +61,4 @@ TEST_CASE("a snapshot of a pre-release format is rejected") {
   CHECK(has(info.error().message, "pre-release format"));
 }
 
-}  // namespace skiff::store::testing
+}  // namespace skiff::store::testing::format_test

@@ -10,7 +10,7 @@
 #include "machine.hpp"
 #include "skiff/store/snapshot.hpp"
 
-namespace skiff::store::testing {
+namespace skiff::store::testing::full_test {
 namespace {
 
 // A tmpfs of some megabytes; gone with the test.
@@ -120,4 +120,4 @@ TEST_CASE("a read-only directory is rejected with a clear error") {
   CHECK(has(message_of(machine.start()), "read-only"));
 }
 
-}  // namespace skiff::store::testing
+}  // namespace skiff::store::testing::full_test

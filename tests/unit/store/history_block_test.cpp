@@ -5,7 +5,7 @@
 #include "record_codec.hpp"
 #include "skiff/base/random.hpp"
 
-namespace skiff::store::testing {
+namespace skiff::store::testing::history_block_test {
 namespace {
 
 struct OwnedRecord {
@@ -105,4 +105,4 @@ TEST_CASE("out-of-range, truncated and oversized rows are rejected") {
   CHECK(!read_block_row(block.rows(), entry, raw));
 }
 
-}  // namespace skiff::store::testing
+}  // namespace skiff::store::testing::history_block_test

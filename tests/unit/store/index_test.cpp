@@ -5,7 +5,7 @@
 
 #include "skiff/base/random.hpp"
 
-namespace skiff::store {
+namespace skiff::store::index_test {
 namespace {
 
 Slot slot(const std::string& key, Revision revision, bool erased = false) {
@@ -93,4 +93,4 @@ TEST_CASE("index keeps keys that come in order, or in reverse") {
   }
 }
 
-}  // namespace skiff::store
+}  // namespace skiff::store::index_test

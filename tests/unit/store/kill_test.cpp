@@ -11,7 +11,7 @@
 #include "fixture.hpp"
 #include "skiff/base/random.hpp"
 
-namespace skiff::store::testing {
+namespace skiff::store::testing::kill_test {
 namespace {
 
 constexpr int kWriters = 8;
@@ -125,4 +125,4 @@ TEST_CASE("kill -9 loses nothing that was acknowledged") {
   std::filesystem::remove_all(directory);
 }
 
-}  // namespace skiff::store::testing
+}  // namespace skiff::store::testing::kill_test

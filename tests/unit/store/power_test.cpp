@@ -8,7 +8,7 @@
 #include "skiff/base/log.hpp"
 #include "sqlite/sqlite_file.hpp"
 
-namespace skiff::store::testing {
+namespace skiff::store::testing::power_test {
 namespace {
 
 struct Version {
@@ -215,4 +215,4 @@ TEST_CASE("a failed write or sync loses nothing that was acknowledged") {
   log::set_level(log::Level::info);
 }
 
-}  // namespace skiff::store::testing
+}  // namespace skiff::store::testing::power_test

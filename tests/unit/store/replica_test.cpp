@@ -7,7 +7,7 @@
 #include "support/linearizability.hpp"
 #include "support/watch_checker.hpp"
 
-namespace skiff::store::testing {
+namespace skiff::store::testing::replica_test {
 namespace {
 
 using test::Operation;
@@ -240,4 +240,4 @@ TEST_CASE("stores that share a log agree regardless of the leader") {
   log::set_level(log::Level::info);
 }
 
-}  // namespace skiff::store::testing
+}  // namespace skiff::store::testing::replica_test

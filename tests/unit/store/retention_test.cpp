@@ -4,7 +4,7 @@
 #include "fixture_shared.hpp"
 #include "skiff/base/log.hpp"
 
-namespace skiff::store::testing {
+namespace skiff::store::testing::retention_test {
 namespace {
 
 struct Machine {
@@ -129,4 +129,4 @@ TEST_CASE("closing while a watch reads history") {
   CHECK(watch->poll().error().code == Code::unavailable);
 }
 
-}  // namespace skiff::store::testing
+}  // namespace skiff::store::testing::retention_test

@@ -5,7 +5,7 @@
 #include "support/linearizability.hpp"
 #include "support/watch_checker.hpp"
 
-namespace skiff::test {
+namespace skiff::test::script_checkers_test {
 namespace {
 
 using Kind = Operation::Kind;
@@ -196,4 +196,4 @@ TEST_CASE("the checker detects watch faults") {
   }
 }
 
-}  // namespace skiff::test
+}  // namespace skiff::test::script_checkers_test

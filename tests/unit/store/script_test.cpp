@@ -11,7 +11,7 @@
 #include "fixture_shared.hpp"
 #include "skiff/base/log.hpp"
 
-namespace skiff::store::testing {
+namespace skiff::store::testing::script_test {
 namespace {
 
 using Words = std::vector<std::string>;
@@ -422,4 +422,4 @@ TEST_CASE("scripted store scenarios") {
 }
 
 }  // namespace
-}  // namespace skiff::store::testing
+}  // namespace skiff::store::testing::script_test

@@ -6,7 +6,7 @@
 #include "skiff/base/random.hpp"
 #include "skiff/store/snapshot.hpp"
 
-namespace skiff::store::testing {
+namespace skiff::store::testing::snapshot_test {
 namespace {
 
 struct Cluster {
@@ -151,4 +151,4 @@ TEST_CASE("a snapshot that cannot be written leaves nothing behind") {
   CHECK_FALSE(std::filesystem::exists(directory.file("taken.part")));
 }
 
-}  // namespace skiff::store::testing
+}  // namespace skiff::store::testing::snapshot_test

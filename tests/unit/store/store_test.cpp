@@ -3,7 +3,7 @@
 
 #include "fixture.hpp"
 
-namespace skiff::store::testing {
+namespace skiff::store::testing::store_test {
 namespace {
 
 std::unique_ptr<Store> open_memory(Loop& loop, StoreOptions options = {}) {
@@ -307,4 +307,4 @@ TEST_CASE("random commits, failures, compactions and watches agree with a model"
   log::set_level(log::Level::info);
 }
 
-}  // namespace skiff::store::testing
+}  // namespace skiff::store::testing::store_test

@@ -7,6 +7,8 @@
 #include "apply/typed.hpp"
 #include "skiff/api/apply.hpp"
 
+namespace apply_random_test {
+
 using namespace skiff;
 using namespace skiff::api;
 
@@ -189,3 +191,5 @@ TEST_CASE("server-side apply invariants hold for random operations") {
     }
   }
 }
+
+}  // namespace apply_random_test

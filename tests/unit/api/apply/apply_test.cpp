@@ -7,6 +7,8 @@
 
 #include "skiff/api/codec.hpp"
 
+namespace apply_test {
+
 using namespace skiff;
 using namespace skiff::api;
 
@@ -464,3 +466,5 @@ properties:
   REQUIRE_FALSE(wrong.has_value());
   CHECK(wrong.error().message.ends_with(".spec.sizes: field not declared in schema"));
 }
+
+}  // namespace apply_test

@@ -4,6 +4,8 @@
 
 #include "skiff/api/value.hpp"
 
+namespace field_set_test {
+
 using namespace skiff;
 using namespace skiff::api;
 
@@ -110,3 +112,5 @@ TEST_CASE("field set paths are formatted for messages") {
                                  R"(.spec.ports[port=80,protocol="TCP"])",
                                  R"(.spec.ports[port=80,protocol="TCP"].name)"});
 }
+
+}  // namespace field_set_test

@@ -3,7 +3,7 @@
 
 #include "skiff/api/cel.hpp"
 
-namespace skiff::api::cel {
+namespace skiff::api::cel::cel_test {
 namespace {
 
 const Value kObject =
@@ -227,4 +227,4 @@ TEST_CASE("CEL does not charge ordinary patterns for work that they cannot cause
   CHECK(run(names + "'[a-z0-9.-]{1,253}$'))").ends_with("cost limit exceeded"));
 }
 
-}  // namespace skiff::api::cel
+}  // namespace skiff::api::cel::cel_test

@@ -4,7 +4,7 @@
 #include "skiff/api/cel_types.hpp"
 #include "skiff/api/crd.hpp"
 
-namespace skiff::api::cel {
+namespace skiff::api::cel::cel_types_test {
 namespace {
 
 const char* const kSchema = R"(
@@ -220,4 +220,4 @@ TEST_CASE("CRD rules are type-checked against the schema") {
   }
 }
 
-}  // namespace skiff::api::cel
+}  // namespace skiff::api::cel::cel_types_test

@@ -2,6 +2,8 @@
 
 #include "skiff/api/codec.hpp"
 
+namespace decode_test {
+
 using namespace skiff::api;
 
 namespace {
@@ -176,3 +178,5 @@ TEST_CASE("type errors match Go's messages") {
     CHECK(run(row.group, row.kind, row.in).error == row.error);
   }
 }
+
+}  // namespace decode_test

@@ -2,6 +2,8 @@
 
 #include "skiff/api/value.hpp"
 
+namespace json_test {
+
 using namespace skiff;
 using namespace skiff::api;
 
@@ -212,3 +214,5 @@ TEST_CASE("strings longer than the writer's buffer") {
   append_json(out, Value::array({1}));
   CHECK(out == "before [1]");
 }
+
+}  // namespace json_test

@@ -4,6 +4,8 @@
 
 #include "skiff/api/object.hpp"
 
+namespace null_fields_test {
+
 using namespace skiff;
 using namespace skiff::api;
 
@@ -40,3 +42,5 @@ TEST_CASE("a custom resource with the name of a built-in kind keeps its nulls") 
     CHECK(to_json(doc) == json);
   }
 }
+
+}  // namespace null_fields_test

@@ -2,6 +2,8 @@
 
 #include "skiff/api/value.hpp"
 
+namespace yaml_test {
+
 using namespace skiff;
 using namespace skiff::api;
 
@@ -264,3 +266,5 @@ TEST_CASE("ambiguous YAML scalars are quoted and round-trip") {
     CHECK(*parse_yaml(to_yaml(v)) == v);
   }
 }
+
+}  // namespace yaml_test

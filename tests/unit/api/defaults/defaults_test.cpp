@@ -7,6 +7,8 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/api/object.hpp"
 
+namespace defaults_test {
+
 using namespace skiff::api;
 
 namespace {
@@ -53,3 +55,5 @@ TEST_CASE("defaulted documents") {
   }
   CHECK(pairs > 15);
 }
+
+}  // namespace defaults_test

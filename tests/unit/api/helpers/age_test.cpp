@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace age_test {
+
 using namespace skiff;
 using namespace skiff::api;
 
@@ -20,3 +22,5 @@ TEST_CASE("durations are formatted as kubectl does") {
   CHECK(age_of(Value("2026-01-01T00:00:00Z"), now) == "2m5s");
   CHECK(age_of(Value(), now) == "<unknown>");
 }
+
+}  // namespace age_test

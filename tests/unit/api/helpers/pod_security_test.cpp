@@ -4,6 +4,8 @@
 
 #include "skiff/api/views/core.hpp"
 
+namespace pod_security_test {
+
 using namespace skiff;
 using api::Value;
 namespace rules = api::pod_security;
@@ -134,3 +136,5 @@ TEST_CASE("a sysctl is safe from the version that allowed it") {
   CHECK_FALSE(rules::is_safe_sysctl("net.ipv4.tcp_rmem", 31));
   CHECK_FALSE(rules::is_safe_sysctl("kernel.msgmax"));
 }
+
+}  // namespace pod_security_test

@@ -4,6 +4,8 @@
 #include "skiff/api/volume_match.hpp"
 #include "skiff/base/random.hpp"
 
+namespace quota_test {
+
 using namespace skiff;
 using namespace skiff::api;
 
@@ -254,3 +256,5 @@ TEST_CASE(
       "{storageClassName: fast}}");
   CHECK(storage_class_of(corev1::PersistentVolumeClaim(claim)).empty());
 }
+
+}  // namespace quota_test

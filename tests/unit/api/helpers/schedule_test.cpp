@@ -3,6 +3,8 @@
 
 #include "skiff/api/schedule.hpp"
 
+namespace schedule_test {
+
 using namespace skiff;
 using namespace skiff::api;
 
@@ -79,3 +81,5 @@ TEST_CASE("invalid cron schedules are rejected with a reason") {
     CHECK(schedule.error().message == row.message);
   }
 }
+
+}  // namespace schedule_test

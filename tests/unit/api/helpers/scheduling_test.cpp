@@ -4,6 +4,8 @@
 
 #include "skiff/api/helpers/pod.hpp"
 
+namespace scheduling_test {
+
 using namespace skiff::api;
 
 TEST_CASE("PersistentVolume node affinity supports every operator") {
@@ -43,3 +45,5 @@ TEST_CASE("only restartPolicy Always makes an init container a sidecar") {
   CHECK_FALSE(is_sidecar(Value::object({{"restartPolicy", "OnFailure"}})));
   CHECK_FALSE(is_sidecar(Value::object()));
 }
+
+}  // namespace scheduling_test

@@ -2,6 +2,8 @@
 
 #include "skiff/api/patch.hpp"
 
+namespace patch_test {
+
 using namespace skiff;
 using namespace skiff::api;
 
@@ -252,3 +254,5 @@ TEST_CASE("merge patches are computed") {
     CHECK(doc == modified);
   }
 }
+
+}  // namespace patch_test

@@ -4,6 +4,8 @@
 #include "skiff/api/patch.hpp"
 #include "skiff/api/schema.hpp"
 
+namespace strategic_test {
+
 using namespace skiff;
 using namespace skiff::api;
 
@@ -384,3 +386,5 @@ TEST_CASE("merging large lists is not quadratic") {
   CHECK(doc["items"].size() == 20'000);
   CHECK(doc["items"][std::size_t{19'999}]["value"].as_string() == "y");
 }
+
+}  // namespace strategic_test

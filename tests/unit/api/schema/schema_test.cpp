@@ -6,6 +6,8 @@
 
 #include "skiff/api/codec.hpp"
 
+namespace schema_test {
+
 using namespace skiff::api;
 
 namespace {
@@ -118,3 +120,5 @@ TEST_CASE("an empty object of every kind decodes, defaults and is refused withou
     if (r.allows(kGet)) CHECK_FALSE(errors.empty());  // at least the name is missing
   }
 }
+
+}  // namespace schema_test

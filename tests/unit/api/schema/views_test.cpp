@@ -3,6 +3,8 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/views/apps.hpp"
 
+namespace views_test {
+
 using namespace skiff::api;
 
 namespace {
@@ -80,3 +82,5 @@ spec:
 )")
                                          .value()));
 }
+
+}  // namespace views_test

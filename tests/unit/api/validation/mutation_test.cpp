@@ -4,6 +4,8 @@
 #include "skiff/base/random.hpp"
 #include "support/api_objects.hpp"
 
+namespace mutation_test {
+
 TEST_CASE("random objects of every kind decode, default and validate soundly") {
   std::vector<std::uint8_t> bytes(1500);
   for (std::uint64_t seed = 0; seed < 4000; ++seed) {
@@ -14,3 +16,5 @@ TEST_CASE("random objects of every kind decode, default and validate soundly") {
     REQUIRE(wrong == "");
   }
 }
+
+}  // namespace mutation_test

@@ -10,6 +10,8 @@
 #include "skiff/api/object.hpp"
 #include "skiff/api/patch.hpp"
 
+namespace validate_test {
+
 using namespace skiff::api;
 
 namespace {
@@ -108,3 +110,5 @@ TEST_CASE("errors become one Status") {
   CHECK(several.details->causes[1].message == "Required value");
   CHECK(several.details->kind == "Pod");
 }
+
+}  // namespace validate_test

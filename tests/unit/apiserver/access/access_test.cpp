@@ -6,7 +6,7 @@
 #include "skiff/apiserver/access.hpp"
 #include "skiff/pki/keys.hpp"
 
-namespace skiff::apiserver {
+namespace skiff::apiserver::access_test {
 namespace {
 
 using api::Value;
@@ -163,4 +163,4 @@ TEST_CASE("a JWT requires a valid signature and a key for its algorithm") {
 }
 
 }  // namespace
-}  // namespace skiff::apiserver
+}  // namespace skiff::apiserver::access_test

@@ -9,7 +9,7 @@
 #include "skiff/base/files.hpp"
 #include "support/loop.hpp"
 
-namespace skiff::apiserver {
+namespace skiff::apiserver::audit_event_test {
 namespace {
 
 using api::Value;
@@ -135,4 +135,4 @@ TEST_CASE("each audit stage has what is known by then, as far as the level allow
   CHECK(with_bodies[1]["annotations"].size() == 1);
 }
 
-}  // namespace skiff::apiserver
+}  // namespace skiff::apiserver::audit_event_test

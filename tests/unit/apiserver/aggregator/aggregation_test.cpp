@@ -6,6 +6,8 @@
 #include "skiff/pki/certificate.hpp"
 #include "unit/apiserver/cluster.hpp"
 
+namespace aggregation_test {
+
 using namespace skiff;
 using namespace skiff::apiserver;
 
@@ -87,3 +89,5 @@ TEST_CASE("legacy discovery is converted to aggregated discovery") {
 )");
   CHECK(to_aggregated(*list, "example.com", "v1") == *want);
 }
+
+}  // namespace aggregation_test

@@ -5,6 +5,8 @@
 
 #include "unit/apiserver/cluster.hpp"
 
+namespace flow_control_test {
+
 using namespace skiff;
 using namespace skiff::apiserver;
 
@@ -216,3 +218,5 @@ TEST_CASE("a queued request waits for a seat until it times out") {
   CHECK(refused == 2);
   cluster.run(group.join());
 }
+
+}  // namespace flow_control_test

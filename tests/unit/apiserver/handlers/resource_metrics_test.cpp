@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace resource_metrics_test {
+
 using namespace skiff;
 using namespace skiff::apiserver;
 
@@ -40,3 +42,5 @@ TEST_CASE("kubelet summaries are parsed") {
   CHECK(sample.pods.at("n/p").at("c").cpu_nanoseconds == 7);
   CHECK(sample.pods.at("n/p").at("c").memory_bytes == 8);
 }
+
+}  // namespace resource_metrics_test

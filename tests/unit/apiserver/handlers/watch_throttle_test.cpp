@@ -3,7 +3,7 @@
 #include <catch2/catch_test_macros.hpp>
 #include <vector>
 
-namespace skiff::apiserver {
+namespace skiff::apiserver::watch_throttle_test {
 namespace {
 
 using std::chrono::milliseconds;
@@ -51,4 +51,4 @@ TEST_CASE("the watcher count used for batching decays") {
   CHECK(throttle.sent(now + std::chrono::hours(1), one) == Duration::zero());
 }
 
-}  // namespace skiff::apiserver
+}  // namespace skiff::apiserver::watch_throttle_test

@@ -3,7 +3,7 @@
 
 #include <catch2/catch_test_macros.hpp>
 
-namespace skiff::apiserver {
+namespace skiff::apiserver::printers_test {
 namespace {
 
 const WallTime kNow = parse_time("2026-01-02T00:00:00Z").value();
@@ -167,4 +167,4 @@ TEST_CASE("every kind has as many cells as columns") {
   }
 }
 
-}  // namespace skiff::apiserver
+}  // namespace skiff::apiserver::printers_test

@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace links_test {
+
 using namespace skiff::apiserver;
 
 namespace {
@@ -36,3 +38,5 @@ TEST_CASE("only the links of a proxied HTML page are changed") {
     CHECK(rewritten(same) == same);
   }
 }
+
+}  // namespace links_test

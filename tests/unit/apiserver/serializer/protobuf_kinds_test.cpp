@@ -12,7 +12,7 @@
 #include "skiff/api/emulation.hpp"
 #include "support/api_objects.hpp"
 
-namespace skiff::apiserver {
+namespace skiff::apiserver::protobuf_kinds_test {
 namespace {
 
 using api::Field;
@@ -155,4 +155,4 @@ TEST_CASE("protobuf encoding matches Kubernetes' libraries", "[.files]") {
   CHECK(files > 50);
 }
 
-}  // namespace skiff::apiserver
+}  // namespace skiff::apiserver::protobuf_kinds_test

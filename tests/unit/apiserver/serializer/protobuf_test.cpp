@@ -7,7 +7,7 @@
 #include "support/api_objects.hpp"
 #include "unit/apiserver/cluster.hpp"
 
-namespace skiff::apiserver {
+namespace skiff::apiserver::protobuf_test {
 namespace {
 
 std::string varint(std::uint64_t v) {
@@ -189,4 +189,4 @@ TEST_CASE("clients that ask for protobuf get objects and lists in it") {
   CHECK_FALSE((*metadata)["items"].items()[0].has("data"));
 }
 
-}  // namespace skiff::apiserver
+}  // namespace skiff::apiserver::protobuf_test

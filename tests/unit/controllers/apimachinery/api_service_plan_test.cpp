@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace api_service_plan_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -78,3 +80,5 @@ TEST_CASE("reasons why an APIService is unavailable") {
   CHECK(probe_url(APIService(remote), "[fd00::1]:443") ==
         "https://[fd00::1]:443/apis/example.com/v1");
 }
+
+}  // namespace api_service_plan_test

@@ -4,6 +4,8 @@
 
 #include "skiff/api/schema.hpp"
 
+namespace policy_types_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -44,3 +46,5 @@ spec:
         " | object.replicas > 1\n | ......^\n");
   CHECK(warnings[2].field_ref() == "spec.validations[3].messageExpression");
 }
+
+}  // namespace policy_types_test

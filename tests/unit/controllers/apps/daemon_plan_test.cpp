@@ -5,6 +5,8 @@
 #include "apps/daemon_set.hpp"
 #include "apps/revisions.hpp"
 
+namespace daemon_plan_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -183,3 +185,5 @@ TEST_CASE("nodes fit by name, labels, affinity and taints") {
     CHECK(fit(*parse_object<corev1::Node>(row.node)) == row.verdict);
   }
 }
+
+}  // namespace daemon_plan_test

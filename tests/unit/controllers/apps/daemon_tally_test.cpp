@@ -8,6 +8,8 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/base/env.hpp"
 
+namespace daemon_tally_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -170,3 +172,5 @@ TEST_CASE("a change of a DaemonSet's pod examines only its node") {
   CHECK(daemons.lookups == 2);
   CHECK(daemons.plan(snapshot).status->number_ready() == 999);
 }
+
+}  // namespace daemon_tally_test

@@ -6,6 +6,8 @@
 
 #include "../documents.hpp"
 
+namespace deployment_plan_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -118,3 +120,5 @@ TEST_CASE("rolling update invariants hold in any state, and it completes") {
     for (const World::Set& s : w.sets) REQUIRE(s.size == (s.version == w.version ? w.wanted : 0));
   }
 }
+
+}  // namespace deployment_plan_test

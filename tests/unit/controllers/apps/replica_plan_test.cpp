@@ -3,6 +3,8 @@
 #include "../documents.hpp"
 #include "apps/replica_set.hpp"
 
+namespace replica_plan_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -99,3 +101,5 @@ TEST_CASE("replica counts distinguish labeled, ready and available pods") {
   CHECK(status["observedGeneration"].as_int() == 2);
   CHECK_FALSE(status.has("fullyLabeledReplicas"));
 }
+
+}  // namespace replica_plan_test

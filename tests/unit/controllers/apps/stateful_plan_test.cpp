@@ -5,6 +5,8 @@
 #include "apps/revisions.hpp"
 #include "apps/stateful_set.hpp"
 
+namespace stateful_plan_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -222,3 +224,5 @@ TEST_CASE("the size of a StatefulSet plan does not depend on the replica count")
   large.update.pod_template.edit().spec().set_node_name(std::string(1 << 20, 'x'));
   CHECK(w.plan(large).new_pods.size() == 16);
 }
+
+}  // namespace stateful_plan_test

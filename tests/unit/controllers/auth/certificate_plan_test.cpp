@@ -3,6 +3,8 @@
 #include <catch2/catch_test_macros.hpp>
 #include <sstream>
 
+namespace certificate_plan_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -102,3 +104,5 @@ TEST_CASE("a CSR is reconciled until it is decided, and signed once") {
   add_condition("Denied");
   CHECK_FALSE(awaits_signature(*request));
 }
+
+}  // namespace certificate_plan_test

@@ -5,6 +5,8 @@
 #include "../documents.hpp"
 #include "skiff/base/random.hpp"
 
+namespace hpa_plan_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -141,3 +143,5 @@ TEST_CASE("HPA limits never reverse the direction of scaling") {
     }
   }
 }
+
+}  // namespace hpa_plan_test

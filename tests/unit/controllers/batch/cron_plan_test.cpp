@@ -3,6 +3,8 @@
 #include "../documents.hpp"
 #include "batch/cron_job.hpp"
 
+namespace cron_plan_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -96,3 +98,5 @@ spec: {schedule: "59 23 31 2 *", concurrencyPolicy: Allow, jobTemplate: {spec: {
   REQUIRE(plan.events.size() == 1);
   CHECK(plan.events[0].reason == std::string("InvalidSchedule"));
 }
+
+}  // namespace cron_plan_test

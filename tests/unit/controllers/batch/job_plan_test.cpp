@@ -4,6 +4,8 @@
 #include "../documents.hpp"
 #include "batch/job_tally.hpp"
 
+namespace job_plan_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -264,3 +266,5 @@ TEST_CASE("the first matching pod failure policy rule applies") {
     }
   }
 }
+
+}  // namespace job_plan_test

@@ -4,6 +4,8 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 
+namespace namespace_test {
+
 using namespace skiff;
 namespace resources = client::resources;
 
@@ -98,3 +100,5 @@ TEST_CASE("a terminating namespace is not listed again for each pod that ends") 
   // Six checks in these 21 seconds each list the pods twice.
   CHECK(test::examined_objects(loop, "namespace") <= 12 * kPods);
 }
+
+}  // namespace namespace_test

@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace owner_graph_test {
+
 using namespace skiff::controllers;
 
 namespace {
@@ -81,3 +83,5 @@ TEST_CASE("a relist detects deletions that the watch missed") {
   CHECK(graph.find("pod2") == nullptr);
   CHECK(graph.has_any(7));
 }
+
+}  // namespace owner_graph_test

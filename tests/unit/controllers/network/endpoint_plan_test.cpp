@@ -4,6 +4,8 @@
 
 #include "support/loop.hpp"
 
+namespace endpoint_plan_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -171,3 +173,5 @@ TEST_CASE("ports are looked up by name and protocol, in sidecars too") {
       {"http", 8080}, {"dns", 53}, {"side", 9}, {"same", 7}};
   CHECK(found == want);
 }
+
+}  // namespace endpoint_plan_test

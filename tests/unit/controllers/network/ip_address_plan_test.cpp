@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace ip_address_plan_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -53,3 +55,5 @@ TEST_CASE("ServiceCIDR containment") {
   CHECK(range_contains_range("10.2.0.0/16", "10.2.7.0/24"));
   CHECK(!range_contains_range("10.2.7.0/24", "10.2.0.0/16"));
 }
+
+}  // namespace ip_address_plan_test

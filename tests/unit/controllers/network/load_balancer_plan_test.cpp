@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace load_balancer_plan_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -65,3 +67,5 @@ TEST_CASE("the oldest Service keeps a conflicting port") {
   CHECK_FALSE(is_older(*late, *early));
   CHECK(is_older(*at("2026-01-01T00:00:00Z", "a"), *early));
 }
+
+}  // namespace load_balancer_plan_test

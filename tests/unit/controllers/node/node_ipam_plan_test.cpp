@@ -6,6 +6,8 @@
 
 #include "skiff/api/codec.hpp"
 
+namespace node_ipam_plan_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -167,3 +169,5 @@ TEST_CASE("CIDR parsing and formatting") {
     CHECK_FALSE(Cidr::parse(bad).has_value());
   }
 }
+
+}  // namespace node_ipam_plan_test

@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace node_plan_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -108,3 +110,5 @@ TEST_CASE("tolerations determine when a pod is evicted") {
   const ListDocument<corev1::Taint> no_schedule(json(R"([{"key":"c","effect":"NoSchedule"}])"));
   CHECK_FALSE(plan_eviction(api::absent<corev1::Pod>(), *no_schedule));
 }
+
+}  // namespace node_plan_test

@@ -4,6 +4,8 @@
 
 #include "skiff/base/random.hpp"
 
+namespace attachment_plan_test {
+
 using namespace skiff;
 using namespace skiff::controllers;
 
@@ -64,3 +66,5 @@ TEST_CASE("whatever the state, no volume in use is detached and each wanted one 
     }
   }
 }
+
+}  // namespace attachment_plan_test

@@ -11,7 +11,7 @@
 #include "snapshot_names.hpp"
 #include "support/fixture.hpp"
 
-namespace skiff::backup {
+namespace skiff::backup::encrypted_snapshot_test {
 namespace {
 
 namespace fs = std::filesystem;
@@ -143,4 +143,4 @@ TEST_CASE("missing snapshots are uploaded and old ones are pruned") {
 }
 
 }  // namespace
-}  // namespace skiff::backup
+}  // namespace skiff::backup::encrypted_snapshot_test

@@ -4,7 +4,7 @@
 #include "unit/apiserver/replicas.hpp"
 #include "unit/apiserver/script.hpp"
 
-namespace skiff::test {
+namespace skiff::test::routes_test {
 namespace {
 
 void add_backup(registry::Registry& registry, apiserver::Options& api) {
@@ -27,4 +27,4 @@ TEST_CASE("without a quorum, a role that may have been revoked exports nothing")
 }
 
 }  // namespace
-}  // namespace skiff::test
+}  // namespace skiff::test::routes_test

@@ -6,7 +6,7 @@
 
 #include "snapshot.hpp"
 
-namespace skiff::backup {
+namespace skiff::backup::snapshot_scheduler_test {
 namespace {
 
 namespace fs = std::filesystem;
@@ -249,4 +249,4 @@ TEST_CASE("a replaced database is kept") {
 }
 
 }  // namespace
-}  // namespace skiff::backup
+}  // namespace skiff::backup::snapshot_scheduler_test

@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace request_checks_test {
+
 using namespace skiff;
 using dashboard::check_api_path;
 using dashboard::check_origin;
@@ -65,3 +67,5 @@ TEST_CASE("a token comes in a header, or in a WebSocket's protocols") {
   CHECK_FALSE(dashboard::secrets_equal("abc", "abd"));
   CHECK_FALSE(dashboard::secrets_equal("abc", "abcd"));
 }
+
+}  // namespace request_checks_test

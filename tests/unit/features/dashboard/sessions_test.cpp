@@ -2,6 +2,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace sessions_test {
+
 using namespace skiff;
 
 TEST_CASE("a login link works once and expires") {
@@ -28,3 +30,5 @@ TEST_CASE("a login link works once and expires") {
   CHECK_FALSE(sessions.begin(late).has_value());
   CHECK(sessions.is_valid(*token));
 }
+
+}  // namespace sessions_test

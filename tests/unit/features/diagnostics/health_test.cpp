@@ -3,6 +3,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace health_test {
+
 using namespace skiff;
 using namespace skiff::diagnostics;
 
@@ -112,3 +114,5 @@ items:
   CHECK(with_cluster_flags("skiff image load 'skiff why x'", "--context c") ==
         "skiff image load --context c 'skiff why x'");
 }
+
+}  // namespace health_test

@@ -4,7 +4,7 @@
 
 #include "skiff/api/codec.hpp"
 
-namespace skiff::diagnostics {
+namespace skiff::diagnostics::probe_plan_test {
 namespace {
 
 using Target = ProbePlan::Target;
@@ -77,4 +77,4 @@ TEST_CASE("a node cannot choose the URL to which its probes are sent") {
 }
 
 }  // namespace
-}  // namespace skiff::diagnostics
+}  // namespace skiff::diagnostics::probe_plan_test

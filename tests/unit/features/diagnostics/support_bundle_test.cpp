@@ -2,7 +2,7 @@
 
 #include <catch2/catch_test_macros.hpp>
 
-namespace skiff::test {
+namespace skiff::test::support_bundle_test {
 
 TEST_CASE("a support bundle contains no secrets") {
   api::Value list = api::parse_json(R"({"kind":"PodList","items":[{
@@ -25,4 +25,4 @@ TEST_CASE("a support bundle contains no secrets") {
   CHECK(api::to_json(deployment).find("hush") == std::string::npos);
 }
 
-}  // namespace skiff::test
+}  // namespace skiff::test::support_bundle_test

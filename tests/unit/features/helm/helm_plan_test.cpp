@@ -7,7 +7,7 @@
 #include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
 
-namespace skiff::helm {
+namespace skiff::helm::helm_plan_test {
 namespace {
 
 api::ObjectPtr chart(const std::string& spec, const std::string& metadata = "") {
@@ -164,4 +164,4 @@ TEST_CASE("the Helm CRDs are valid") {
 }
 
 }  // namespace
-}  // namespace skiff::helm
+}  // namespace skiff::helm::helm_plan_test

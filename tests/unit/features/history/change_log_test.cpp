@@ -4,7 +4,7 @@
 
 #include "unit/registry/read/past.hpp"
 
-namespace skiff::test {
+namespace skiff::test::change_log_test {
 namespace {
 
 using history::ChangeLog;
@@ -72,4 +72,4 @@ TEST_CASE("history includes an unchanged object as it is") {
 }
 
 }  // namespace
-}  // namespace skiff::test
+}  // namespace skiff::test::change_log_test

@@ -4,7 +4,7 @@
 #include "diff.hpp"
 #include "restore.hpp"
 
-namespace skiff::history {
+namespace skiff::history::restore_test {
 namespace {
 
 using api::Value;
@@ -182,4 +182,4 @@ TEST_CASE("every missing object is either recreated or named, and dependents com
 }
 
 }  // namespace
-}  // namespace skiff::history
+}  // namespace skiff::history::restore_test

@@ -4,7 +4,7 @@
 #include "unit/apiserver/replicas.hpp"
 #include "unit/apiserver/script.hpp"
 
-namespace skiff::test {
+namespace skiff::test::server_test {
 namespace {
 
 void add_history(registry::Registry& registry, apiserver::Options& api) {
@@ -24,4 +24,4 @@ TEST_CASE("history needs a quorum") {
 }
 
 }  // namespace
-}  // namespace skiff::test
+}  // namespace skiff::test::server_test

@@ -6,7 +6,7 @@
 #include "proxy/response_timeouts.hpp"
 #include "support/loop.hpp"
 
-namespace skiff::ingress {
+namespace skiff::ingress::backends_test {
 namespace {
 
 using Response = ResponseTimeouts::Response;
@@ -145,4 +145,4 @@ TEST_CASE("endpoints that failed or were tried are picked last") {
   CHECK(picked({}) == all);
 }
 
-}  // namespace skiff::ingress
+}  // namespace skiff::ingress::backends_test

@@ -6,6 +6,8 @@
 #include "server/gateway_status.hpp"
 #include "support/loop.hpp"
 
+namespace gateway_test {
+
 using namespace skiff;
 using namespace skiff::ingress;
 
@@ -329,3 +331,5 @@ TEST_CASE("a CORS filter allows only its origins") {
   CHECK(!allows("https://*.example", "https://a.example.test"));
   CHECK(!allows("https://*.example", "https://test/.example"));
 }
+
+}  // namespace gateway_test

@@ -9,7 +9,7 @@
 #include "skiff/base/files.hpp"
 #include "skiff/base/scope_exit.hpp"
 
-namespace skiff::ingress {
+namespace skiff::ingress::log_rotation_test {
 
 TEST_CASE("rotation of the access log replaces only the backup that it made") {
   namespace fs = std::filesystem;
@@ -44,4 +44,4 @@ TEST_CASE("rotation of the access log replaces only the backup that it made") {
   CHECK(backup(".3") == "absent");
 }
 
-}  // namespace skiff::ingress
+}  // namespace skiff::ingress::log_rotation_test

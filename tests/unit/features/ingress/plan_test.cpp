@@ -5,6 +5,8 @@
 #include "config/gateway_plan.hpp"
 #include "skiff/ingress/support.hpp"
 
+namespace plan_test {
+
 using namespace skiff;
 using namespace skiff::ingress;
 using api::Object;
@@ -127,3 +129,5 @@ TEST_CASE("a route's timeout of zero is the longest one") {
   CHECK(milliseconds("{backendRequest: 0s}") == kMaxTimeout);
   CHECK(milliseconds("{request: 99999h}") == kMaxTimeout);
 }
+
+}  // namespace plan_test

@@ -7,6 +7,8 @@
 #include "skiff/base/lru_map.hpp"
 #include "skiff/ingress/support.hpp"
 
+namespace policy_test {
+
 using namespace skiff;
 using namespace skiff::ingress;
 
@@ -117,3 +119,5 @@ TEST_CASE("a full LruMap drops the least recently used entry") {
   CHECK(map["a"] == 1);
   CHECK(map["b"] == 0);
 }
+
+}  // namespace policy_test

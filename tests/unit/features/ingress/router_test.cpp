@@ -4,6 +4,8 @@
 
 #include "routing/headers.hpp"
 
+namespace router_test {
+
 using namespace skiff;
 using namespace skiff::ingress;
 
@@ -218,3 +220,5 @@ TEST_CASE("a request that is too expensive to match gets no route") {
   CHECK(matched_name(router, request("a", "/" + std::string(100, 'a'))) == "any");
   CHECK(matched_name(router, request("a", "/" + std::string(60'000, 'a'))).empty());
 }
+
+}  // namespace router_test

@@ -3,6 +3,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace output_test {
+
 using namespace skiff;
 using namespace skiff::kubectl;
 using api::Value;
@@ -52,3 +54,5 @@ TEST_CASE("JSONPath templates and custom columns") {
   CHECK(rendered("json").find("\\u003c\\u0026\\u003e") != std::string::npos);
   CHECK(rendered("xml").starts_with("error: unable to match a printer"));
 }
+
+}  // namespace output_test

@@ -6,6 +6,8 @@
 #include "skiff/cli/kubeconfig_file.hpp"
 #include "skiff/kubectl/session.hpp"
 
+namespace session_test {
+
 using namespace skiff;
 using namespace skiff::kubectl;
 namespace fs = std::filesystem;
@@ -120,3 +122,5 @@ TEST_CASE("manifests from files and directories") {
   CHECK(names({dir / "b.yaml"}, false).starts_with("Object 'Kind' is missing"));
   fs::remove_all(dir);
 }
+
+}  // namespace session_test

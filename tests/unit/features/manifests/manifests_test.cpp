@@ -7,7 +7,7 @@
 #include "support/fixture.hpp"
 #include "unit/apiserver/cluster.hpp"
 
-namespace skiff::manifests {
+namespace skiff::manifests::manifests_test {
 namespace {
 
 namespace fs = std::filesystem;
@@ -334,4 +334,4 @@ TEST_CASE("manifests are read document by document") {
 }
 
 }  // namespace
-}  // namespace skiff::manifests
+}  // namespace skiff::manifests::manifests_test

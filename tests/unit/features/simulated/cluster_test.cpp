@@ -3,7 +3,7 @@
 
 #include "skiff/simulated/cluster.hpp"
 
-namespace skiff::test {
+namespace skiff::test::cluster_test {
 namespace {
 
 using client::resources::kDeployments;
@@ -127,4 +127,4 @@ TEST_CASE("controllers converge despite lost writes and restarts") {
   }
 }
 
-}  // namespace skiff::test
+}  // namespace skiff::test::cluster_test

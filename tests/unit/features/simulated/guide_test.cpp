@@ -4,6 +4,8 @@
 #include <skiff/client/resource.hpp>
 #include <skiff/simulated/cluster.hpp>
 
+namespace guide_test {
+
 // Whether three pods of the Deployment "web" in `manifest` are ready within a minute.
 bool becomes_ready(std::string_view manifest) {
   skiff::simulated::ClusterOptions options;
@@ -35,3 +37,5 @@ spec:
   CHECK(becomes_ready(manifest("1")));
   CHECK_FALSE(becomes_ready(manifest("1000")));
 }
+
+}  // namespace guide_test

@@ -6,7 +6,7 @@
 #include "support/fake_client.hpp"
 #include "support/loop.hpp"
 
-namespace skiff::test {
+namespace skiff::test::nodes_test {
 namespace {
 
 using client::resources::kNodes;
@@ -128,4 +128,4 @@ TEST_CASE("watchers see the final status of a deleted pod") {
   CHECK(step->status->phase() == "Failed");
 }
 
-}  // namespace skiff::test
+}  // namespace skiff::test::nodes_test

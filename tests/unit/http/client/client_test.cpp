@@ -1,5 +1,7 @@
 #include "unit/http/fixture.hpp"
 
+namespace client_test {
+
 using namespace skiff;
 using namespace skiff::http;
 using namespace skiff::http::test;
@@ -174,3 +176,5 @@ TEST_CASE("a streamed request body can have any size") {
   REQUIRE(server.listen().has_value());
   loop.run(body());
 }
+
+}  // namespace client_test

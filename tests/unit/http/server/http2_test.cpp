@@ -1,5 +1,7 @@
 #include "http2_client.hpp"
 
+namespace http2_test {
+
 using namespace skiff;
 using namespace skiff::http;
 using namespace skiff::http::test;
@@ -294,3 +296,5 @@ TEST_CASE("streamed HTTP/2 request bodies do not block other streams") {
                 CHECK(c.answer(hello).body == "hello\n");
               });
 }
+
+}  // namespace http2_test

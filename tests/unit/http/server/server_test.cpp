@@ -1,5 +1,7 @@
 #include "unit/http/fixture.hpp"
 
+namespace server_test {
+
 using namespace skiff;
 using namespace skiff::http;
 using namespace skiff::http::test;
@@ -270,3 +272,5 @@ TEST_CASE("shutdown ends watches, finishes responses and closes idle connections
   REQUIRE(server.listen().has_value());
   loop.run(body());
 }
+
+}  // namespace server_test

@@ -8,6 +8,8 @@
 #include "skiff/base/unique_fd.hpp"
 #include "unit/http/server/http2_client.hpp"
 
+namespace threads_test {
+
 using namespace skiff;
 using namespace skiff::http;
 using namespace skiff::http::test;
@@ -265,3 +267,5 @@ TEST_CASE("clients may disconnect, and the server may stop, at any point of a re
     loop.run(body());
   }
 }
+
+}  // namespace threads_test

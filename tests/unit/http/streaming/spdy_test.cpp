@@ -4,6 +4,8 @@
 #include "streaming/spdy_frames.hpp"
 #include "unit/http/fixture.hpp"
 
+namespace spdy_test {
+
 using namespace skiff;
 using namespace skiff::http;
 using namespace skiff::http::test;
@@ -178,3 +180,5 @@ TEST_CASE("SPDY streams are channels") {
   loop.run(talk(&loop, &server));
   CHECK(handler.opened == "data");
 }
+
+}  // namespace spdy_test

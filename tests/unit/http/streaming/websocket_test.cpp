@@ -6,6 +6,8 @@
 #include "skiff/http/channels.hpp"
 #include "unit/http/fixture.hpp"
 
+namespace websocket_test {
+
 using namespace skiff;
 using namespace skiff::http;
 using namespace skiff::http::test;
@@ -199,3 +201,5 @@ TEST_CASE("a cancelled write does not send from the caller's memory afterwards")
   REQUIRE(server.listen().has_value());
   loop.run(body());
 }
+
+}  // namespace websocket_test

@@ -10,6 +10,8 @@
 #include "support/loop.hpp"
 #include "unit/kubelet/builders.hpp"
 
+namespace credential_providers_test {
+
 using namespace skiff;
 using namespace skiff::kubelet;
 
@@ -117,3 +119,5 @@ TEST_CASE("an invalid CredentialProviderConfig is reported by field") {
     CHECK(read.error().message.find("config.yaml") != std::string::npos);
   }
 }
+
+}  // namespace credential_providers_test

@@ -3,6 +3,8 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+namespace peer_mirror_test {
+
 using namespace skiff;
 using namespace skiff::kubelet;
 
@@ -35,3 +37,5 @@ TEST_CASE("layers are requested first from nodes that have the image") {
         std::vector<std::string>{"https://10.0.0.3:10250", "https://[fd00::6]:10250",
                                  "https://10.0.0.2:10250"});
 }
+
+}  // namespace peer_mirror_test

@@ -3,6 +3,8 @@
 #include "spec/resources.hpp"
 #include "unit/kubelet/builders.hpp"
 
+namespace plan_test {
+
 using namespace skiff;
 using namespace skiff::kubelet;
 
@@ -188,3 +190,5 @@ TEST_CASE("the QoS class follows from requests and limits") {
     CHECK(qos_class_of(*builders::typed_pod(row.spec)) == row.qos);
   }
 }
+
+}  // namespace plan_test

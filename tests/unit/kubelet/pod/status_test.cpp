@@ -7,6 +7,8 @@
 #include "support/loop.hpp"
 #include "unit/kubelet/builders.hpp"
 
+namespace status_test {
+
 using namespace skiff;
 using namespace skiff::kubelet;
 using builders::yaml;
@@ -271,3 +273,5 @@ TEST_CASE("statuses are batched, and rewritten after external changes") {
   loop.run(2s);
   CHECK(find("q")->status().phase() == "Failed");
 }
+
+}  // namespace status_test

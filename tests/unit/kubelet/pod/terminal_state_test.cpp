@@ -4,6 +4,8 @@
 
 #include "unit/kubelet/pod/worker_fixture.hpp"
 
+namespace terminal_state_test {
+
 using namespace skiff;
 using namespace skiff::kubelet;
 using builders::kDemo;
@@ -147,3 +149,5 @@ TEST_CASE("terminal states of unknown pods are pruned") {
   CHECK(read_terminal_state(root.path, "kept").has_value());
   CHECK_FALSE(read_terminal_state(root.path, "gone").has_value());
 }
+
+}  // namespace terminal_state_test

@@ -5,6 +5,8 @@
 #include "skiff/client/resource.hpp"
 #include "unit/kubelet/pod/worker_fixture.hpp"
 
+namespace volume_refresh_test {
+
 using namespace skiff;
 using namespace skiff::kubelet;
 using builders::kDemo;
@@ -198,3 +200,5 @@ TEST_CASE("a volume cannot repeat a large key without limit") {
   CHECK(node.events_of("FailedMount") > 0);
   CHECK(node.runtime.containers.empty());
 }
+
+}  // namespace volume_refresh_test

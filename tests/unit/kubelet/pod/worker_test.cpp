@@ -1,6 +1,8 @@
 // Tests the pod lifecycle in virtual time, with only the runtime and API server faked.
 #include "unit/kubelet/pod/worker_fixture.hpp"
 
+namespace worker_test {
+
 using namespace skiff;
 using namespace skiff::kubelet;
 using builders::kDemo;
@@ -448,3 +450,5 @@ TEST_CASE("a pod sync that throws is reported and retried") {
   node.loop.run(1min);
   CHECK(node.container()["state"].has("running"));
 }
+
+}  // namespace worker_test

@@ -6,6 +6,8 @@
 #include "server/configz.hpp"
 #include "support/loop.hpp"
 
+namespace auth_test {
+
 using namespace skiff;
 using namespace skiff::kubelet;
 using api::Value;
@@ -204,3 +206,5 @@ TEST_CASE("configz has the node's settings under upstream's names") {
       api::to_json(config["registerWithTaints"]) ==
       R"([{"key":"gpu","value":"yes","effect":"NoSchedule"},{"key":"old","effect":"NoExecute"}])");
 }
+
+}  // namespace auth_test

@@ -9,6 +9,8 @@
 #include "server/port_forward.hpp"
 #include "skiff/api/codec.hpp"
 
+namespace remote_command_test {
+
 using namespace skiff;
 using namespace skiff::kubelet;
 
@@ -179,3 +181,5 @@ TEST_CASE("ports to forward are a list, a repeated parameter, or both") {
     CHECK(!ports(bad));
   }
 }
+
+}  // namespace remote_command_test

@@ -5,6 +5,8 @@
 #include "spec/admission.hpp"
 #include "unit/kubelet/builders.hpp"
 
+namespace admission_test {
+
 using namespace skiff;
 using namespace skiff::kubelet;
 
@@ -102,3 +104,5 @@ TEST_CASE("a host port belongs to one pod") {
   CHECK_FALSE(allocations.reserve_ports("e", *with_init("restartPolicy: Always, ")));
   CHECK(allocations.reserve_ports("e", *with_init("")));
 }
+
+}  // namespace admission_test

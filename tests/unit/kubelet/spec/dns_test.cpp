@@ -5,6 +5,8 @@
 
 #include "unit/kubelet/builders.hpp"
 
+namespace dns_test {
+
 using namespace skiff;
 using namespace skiff::kubelet;
 
@@ -94,3 +96,5 @@ TEST_CASE("the host's resolv.conf is normalized for pods") {
   CHECK(from("nameserver 192.0.2.1\nnameserver 192.0.2.1").servers == Strings{"192.0.2.1"});
   CHECK(from("", "{dnsPolicy: None, dnsConfig: {searches: ['.']}}").searches == Strings{"."});
 }
+
+}  // namespace dns_test

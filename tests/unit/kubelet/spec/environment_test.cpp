@@ -6,6 +6,8 @@
 #include "support/loop.hpp"
 #include "unit/kubelet/builders.hpp"
 
+namespace environment_test {
+
 using namespace skiff;
 using namespace skiff::kubelet;
 using builders::yaml;
@@ -303,3 +305,5 @@ TEST_CASE("variable expansion is limited") {
       container_config(*builders::typed_pod("{}"), corev1::Container(container), {}, env, {});
   CHECK(config.error().message.starts_with("failed to expand $(X)"));
 }
+
+}  // namespace environment_test

@@ -4,7 +4,7 @@
 #include "spec/container_config.hpp"
 #include "unit/kubelet/pod/worker_fixture.hpp"
 
-namespace skiff::kubelet {
+namespace skiff::kubelet::node_policy_test {
 namespace {
 
 constexpr const char* kPlainContainer = "containers: [{name: a, image: 'demo:1'}]";
@@ -76,4 +76,4 @@ TEST_CASE("node policy: persistent volumes") {
 }
 
 }  // namespace
-}  // namespace skiff::kubelet
+}  // namespace skiff::kubelet::node_policy_test

@@ -6,6 +6,8 @@
 #include "support/fake_client.hpp"
 #include "support/loop.hpp"
 
+namespace local_volumes_test {
+
 using namespace skiff;
 using namespace skiff::kubelet;
 
@@ -89,3 +91,5 @@ TEST_CASE("retained data is not purged for a PersistentVolume that the cache lac
   std::filesystem::create_directories(node.path(".released/app_pvc-1"));
   CHECK_FALSE(node.purge_oldest());
 }
+
+}  // namespace local_volumes_test

@@ -9,6 +9,8 @@
 #include "cgroup/impl.hpp"
 #include "unit/linux/fake_system.hpp"
 
+namespace cgroup_test {
+
 using namespace skiff;
 using namespace skiff::sys;
 
@@ -454,3 +456,5 @@ TEST_CASE("real cgroup v2: clone into a cgroup, device filter, kill and removal"
   ::close(pipe[0]);
   ::close(pipe[1]);
 }
+
+}  // namespace cgroup_test

@@ -5,6 +5,8 @@
 #include <cstring>
 #include <deque>
 
+namespace netlink_test {
+
 using namespace skiff;
 using namespace skiff::netlink;
 
@@ -150,3 +152,5 @@ TEST_CASE("adding an existing object succeeds") {
   Route route(std::move(socket));
   CHECK(route.add_address(3, *Prefix::parse("10.42.0.1/24")).has_value());
 }
+
+}  // namespace netlink_test

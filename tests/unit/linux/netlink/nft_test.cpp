@@ -8,6 +8,8 @@
 #include <cerrno>
 #include <cstring>
 
+namespace nft_test {
+
 using namespace skiff;
 using namespace skiff::nft;
 
@@ -127,3 +129,5 @@ TEST_CASE("a rejected batch names the failed operation") {
     CHECK(result.error().message.starts_with(c.words));
   }
 }
+
+}  // namespace nft_test

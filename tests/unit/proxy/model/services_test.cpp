@@ -4,6 +4,8 @@
 
 #include "skiff/api/editor.hpp"
 
+namespace services_test {
+
 using namespace skiff;
 using namespace skiff::proxy;
 
@@ -182,3 +184,5 @@ TEST_CASE("which endpoints get traffic") {
     CHECK(b.has_endpoints == c.any);
   }
 }
+
+}  // namespace services_test

@@ -7,6 +7,8 @@
 #include "userspace/endpoint_selector.hpp"
 #include "userspace/frontend_filter.hpp"
 
+namespace frontends_test {
+
 using namespace skiff;
 using namespace skiff::proxy;
 
@@ -110,3 +112,5 @@ TEST_CASE("session affinity lasts until the endpoint is removed or it times out"
   pool.targets.clear();
   CHECK_FALSE(draw(0).has_value());
 }
+
+}  // namespace frontends_test

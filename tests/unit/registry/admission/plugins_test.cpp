@@ -4,7 +4,7 @@
 #include "skiff/registry/admission_settings.hpp"
 #include "unit/registry/fixture.hpp"
 
-namespace skiff::test {
+namespace skiff::test::plugins_test {
 namespace {
 
 using client::resources::kEvents;
@@ -221,4 +221,4 @@ TEST_CASE("only bound PVCs of expandable classes can be resized") {
   CHECK(error_of(grown) != "");
 }
 
-}  // namespace skiff::test
+}  // namespace skiff::test::plugins_test

@@ -3,7 +3,7 @@
 
 #include "unit/registry/fixture.hpp"
 
-namespace skiff::test {
+namespace skiff::test::quota_test {
 namespace {
 
 using client::resources::kConfigMaps;
@@ -139,4 +139,4 @@ TEST_CASE("CPU quotas apply to pods") {
   CHECK(error_of(f.create(pods, pod("b", R"({"requests":{"cpu":"500m"}})"))) == "");
 }
 
-}  // namespace skiff::test
+}  // namespace skiff::test::quota_test

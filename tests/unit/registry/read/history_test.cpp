@@ -3,7 +3,7 @@
 
 #include "unit/registry/read/past.hpp"
 
-namespace skiff::test {
+namespace skiff::test::history_test {
 namespace {
 
 TEST_CASE("exact reads return past states, or 410 after compaction") {
@@ -71,4 +71,4 @@ TEST_CASE("the author of many writes is one string") {
 }
 
 }  // namespace
-}  // namespace skiff::test
+}  // namespace skiff::test::history_test

@@ -4,7 +4,7 @@
 
 #include "../fixture.hpp"
 
-namespace skiff::test {
+namespace skiff::test::large_list_test {
 namespace {
 
 const client::Ref kMaps = client::resources::kConfigMaps.in("default");
@@ -69,4 +69,4 @@ TEST_CASE("a write completes during a long list, which still shows one revision"
   CHECK(list->items.size() == 5);
 }
 
-}  // namespace skiff::test
+}  // namespace skiff::test::large_list_test

@@ -7,6 +7,8 @@
 #include "skiff/registry/registry.hpp"
 #include "unit/registry/fixture.hpp"
 
+namespace allocations_test {
+
 using namespace skiff;
 using namespace skiff::test;
 
@@ -140,3 +142,5 @@ TEST_CASE("Events written by a stopped server still expire") {
       "close", [](TwoServers* p) -> Task<void> { (void)co_await p->store->close(); }(&fixture));
   fixture.run(1s);
 }
+
+}  // namespace allocations_test

@@ -12,6 +12,8 @@
 #include "cri/files.hpp"
 #include "spec/users.hpp"
 
+namespace files_test {
+
 using namespace skiff;
 using namespace skiff::runtime;
 namespace fs = std::filesystem;
@@ -200,3 +202,5 @@ TEST_CASE("a subPath through a relative link resolves while other files are rena
   }
   CHECK(failures == 0);
 }
+
+}  // namespace files_test

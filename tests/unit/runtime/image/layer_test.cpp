@@ -12,6 +12,8 @@
 #include "image/digest.hpp"
 #include "image/extract.hpp"
 
+namespace layer_test {
+
 using namespace skiff;
 using namespace skiff::runtime;
 namespace fs = std::filesystem;
@@ -201,3 +203,5 @@ TEST_CASE("damaged layers are refused") {
   REQUIRE(empty.has_value());
   CHECK(empty->diff_id == sha256_hex(""));
 }
+
+}  // namespace layer_test

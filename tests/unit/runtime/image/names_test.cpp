@@ -5,6 +5,8 @@
 #include "image/registry.hpp"
 #include "skiff/runtime/images.hpp"
 
+namespace names_test {
+
 using namespace skiff;
 using namespace skiff::runtime;
 
@@ -265,3 +267,5 @@ TEST_CASE("platform selection for multi-platform images") {
   CHECK(choose_platform({all[0]}, "amd64")->digest == "v3");  // there is no lower variant
   CHECK(choose_platform(all, "riscv64") == nullptr);
 }
+
+}  // namespace names_test

@@ -11,6 +11,8 @@
 #include "skiff/http/server.hpp"
 #include "skiff/runtime/images.hpp"
 
+namespace store_test {
+
 using namespace skiff;
 using namespace skiff::runtime;
 namespace fs = std::filesystem;
@@ -532,3 +534,5 @@ TEST_CASE("failed pulls use upstream's messages") {
   }
   CHECK(loop.run(store->list())->empty());
 }
+
+}  // namespace store_test

@@ -8,6 +8,8 @@
 #include "shim/log_file.hpp"
 #include "shim/log_splitter.hpp"
 
+namespace log_test {
+
 using namespace skiff::runtime::shim;
 
 namespace {
@@ -103,3 +105,5 @@ TEST_CASE("log files are rotated, the oldest removed") {
   CHECK(missing.open() == -ENOENT);
   std::filesystem::remove_all(dir);
 }
+
+}  // namespace log_test

@@ -11,6 +11,8 @@
 #include "spec/users.hpp"
 #include "steps.hpp"
 
+namespace spec_test {
+
 using namespace skiff;
 using namespace skiff::runtime;
 using api::Value;
@@ -419,3 +421,5 @@ TEST_CASE("seccomp profiles as JSON") {
   CHECK(names(~sys::CapabilitySet{0}) == "abe");
   CHECK(seccomp_from_json(Value::object(), 0).has_error());
 }
+
+}  // namespace spec_test

@@ -4,7 +4,7 @@
 
 #include "unit/store/machine.hpp"
 
-namespace skiff::store::testing {
+namespace skiff::store::testing::sqlite_digest_test {
 namespace {
 
 void execute_sql(const std::string& path, const std::string& sql) {
@@ -56,4 +56,4 @@ TEST_CASE("a database without a digest is accepted and gets one") {
   CHECK(has(message_of(machine.start()), "101 records instead of 102"));
 }
 
-}  // namespace skiff::store::testing
+}  // namespace skiff::store::testing::sqlite_digest_test

@@ -5,7 +5,7 @@
 #include "skiff/base/random.hpp"
 #include "unit/store/machine.hpp"
 
-namespace skiff::store::testing {
+namespace skiff::store::testing::sqlite_history_test {
 namespace {
 
 // The log's promises against a model that keeps everything.
@@ -350,4 +350,4 @@ TEST_CASE("written bytes are counted by category") {
   machine.stop();
 }
 
-}  // namespace skiff::store::testing
+}  // namespace skiff::store::testing::sqlite_history_test

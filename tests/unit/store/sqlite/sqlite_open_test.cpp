@@ -6,7 +6,7 @@
 #include "sqlite/sqlite_open.hpp"
 #include "unit/store/machine.hpp"
 
-namespace skiff::store::testing {
+namespace skiff::store::testing::sqlite_open_test {
 namespace {
 
 namespace fs = std::filesystem;
@@ -140,4 +140,4 @@ TEST_CASE("a file system without locks is rejected with a clear error") {
   CHECK(has(opened.error().message, "choose a data directory on a local disk"));
 }
 
-}  // namespace skiff::store::testing
+}  // namespace skiff::store::testing::sqlite_open_test

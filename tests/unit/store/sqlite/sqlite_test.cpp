@@ -9,7 +9,7 @@
 #include "skiff/base/random.hpp"
 #include "unit/store/machine.hpp"
 
-namespace skiff::store::testing {
+namespace skiff::store::testing::sqlite_test {
 namespace {
 
 namespace fs = std::filesystem;
@@ -346,4 +346,4 @@ TEST_CASE("an unusable database file is rejected with a remedy") {
   }
 }
 
-}  // namespace skiff::store::testing
+}  // namespace skiff::store::testing::sqlite_test

@@ -4,6 +4,8 @@
 
 #include "skiff/api/value.hpp"
 
+namespace description_test {
+
 using skiff::api::Value;
 using skiff::kubectl::align;
 using skiff::kubectl::Description;
@@ -62,3 +64,5 @@ TEST_CASE("describe prints generic kinds with readable field names") {
         "    a\n"
         "    b\n");
 }
+
+}  // namespace description_test
