@@ -125,6 +125,8 @@ TEST_CASE("invalid quantities are rejected") {
     CHECK(q.error().message == row.error);
   }
   CHECK(Quantity::parse("1e30").error().message == "unable to parse numeric part of quantity");
+  CHECK_FALSE(Quantity::canonicalize("1e30").has_value());
+  CHECK_FALSE(Quantity::canonicalize("-1e99").has_value());
   CHECK(Quantity::parse(std::string(100'000, '9')).error().code == Code::bad_request);
   CHECK(Quantity::parse("0." + std::string(100'000, '0') + "1")->to_string() == "1n");
   CHECK(Quantity::parse("1e-99999999999999999999").error().message == suffix);

@@ -145,6 +145,16 @@ TEST_CASE("additional ServiceCIDRs") {
   CHECK(a.claim_ip("10.1.0.1").error().code == Code::invalid);
 }
 
+TEST_CASE("a new ServiceCIDR excludes the used addresses of one that it encloses") {
+  SeededRandom random(1);
+  auto a = ServiceAllocator::make(random, "10.0.0.0/30", 1, 2).value();
+  a.set_ranges({"10.1.0.0/30"});
+  for (int i = 0; i < 4; ++i) REQUIRE(a.allocate_next_ip(IpFamily::v4).has_value());
+  a.set_ranges({"10.1.0.0/30", "10.1.0.0/29"});
+  for (int i = 0; i < 4; ++i) REQUIRE(a.allocate_next_ip(IpFamily::v4).has_value());
+  CHECK_FALSE(a.allocate_next_ip(IpFamily::v4).has_value());
+}
+
 TEST_CASE("dynamic allocation avoids the static band") {
   SeededRandom random(1);
   auto a = ServiceAllocator::make(random, "10.96.0.0/16", 30000, 32767).value();
@@ -200,6 +210,13 @@ TEST_CASE("selectors are evaluated on encoded objects") {
   CHECK(on_node.attribute() == std::pair<std::string, std::string>("spec.nodeName", "n1"));
   CHECK(Selection::make(*pods, "a in", "").error().code == Code::bad_request);
   CHECK(Selection::make(*pods, "", "a").error().code == Code::bad_request);
+}
+
+TEST_CASE("a selector uses the node index only for kinds that fill it") {
+  api::Resource requests = *api::find_resource("", "v1", "pods");
+  requests.group = "certificates.k8s.io";
+  requests.plural = "podcertificaterequests";
+  CHECK_FALSE(Selection::make(requests, "", "spec.nodeName=n1").value().attribute().has_value());
 }
 
 TEST_CASE("autoscaling/v1 preserves v2-only fields") {

@@ -1,7 +1,9 @@
 // Table tests of CEL, following cel-spec's language definition and Kubernetes' libraries.
 #include <catch2/catch_test_macros.hpp>
 
+#include "formats/openapi.hpp"
 #include "skiff/api/cel.hpp"
+#include "skiff/api/device_selector.hpp"
 
 namespace skiff::api::cel::cel_test {
 namespace {
@@ -225,6 +227,29 @@ TEST_CASE("CEL does not charge ordinary patterns for work that they cannot cause
   const std::string names = "lists.range(4000).all(i, '" + std::string(100, 'a') + "'.matches(";
   CHECK(run(names + "'^[a-z0-9.-]{1,253}$'))") == "true");
   CHECK(run(names + "'[a-z0-9.-]{1,253}$'))").ends_with("cost limit exceeded"));
+}
+
+TEST_CASE("a device's version that is out of range is an evaluation error") {
+  const Value device =
+      parse_json(R"({"attributes":{"v":{"version":"99999999999999999999.0.0"}}})").value();
+  for (const std::string call : {"major() > 0", "isLessThan(semver('1.0.0'))"}) {
+    const auto selector = DeviceSelector::compile("device.attributes['d.io'].v." + call).value();
+    const auto matched = selector.matches("d.io", resourcev1::Device(device));
+    REQUIRE_FALSE(matched.has_value());
+    CHECK(matched.error().message.find("invalid semantic version") != std::string::npos);
+  }
+}
+
+TEST_CASE("the format mac has 6 or 8 or 20 bytes") {
+  for (const std::string group : {":0a", "-0A", ".0a1B"}) {
+    std::string text = group.substr(1);
+    const std::size_t step = text.size() / 2;
+    for (std::size_t bytes = step; bytes <= 22; bytes += step, text += group) {
+      INFO(text);
+      CHECK(has_openapi_format("mac", text) == (bytes == 6 || bytes == 8 || bytes == 20));
+    }
+  }
+  CHECK_FALSE(has_openapi_format("mac", "00:11-22:33:44:55"));
 }
 
 }  // namespace skiff::api::cel::cel_test
