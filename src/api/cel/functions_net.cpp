@@ -148,9 +148,16 @@ Result<std::string> version_text(Arguments a) {
   return normalize && *normalize ? normalized(*s) : *s;
 }
 
+// Can fail for a semver value too: validation does not limit the numbers in a device's version.
+Result<Version> checked_version(const std::string& text) {
+  auto version = parse_version(text);
+  if (!version) return evaluation_error("invalid semantic version \"" + text + "\"");
+  return std::move(*version);
+}
+
 Result<Data> semver(EvalContext&, Arguments a) {
   SKIFF_TRY(std::string text, version_text(a));
-  if (!parse_version(text)) return evaluation_error("invalid semantic version \"" + text + "\"");
+  SKIFF_CHECK(checked_version(text));
   return make_opaque({Opaque::Kind::semver, std::move(text), {}});
 }
 
@@ -163,14 +170,19 @@ template <int index>
 Result<Data> version_number(EvalContext&, Arguments a) {
   const Opaque* t = opaque_of(a[0], Opaque::Kind::semver);
   if (!t) return no_overload();
-  return Data(parse_version(t->text)->numbers[index]);
+  SKIFF_TRY(const Version version, checked_version(t->text));
+  return Data(version.numbers[index]);
 }
 
 // The comparison methods accept both quantities and versions.
 Result<int> order_of(const Data& a, const Data& b) {
   const Opaque* x = opaque_of(a, Opaque::Kind::semver);
   const Opaque* y = opaque_of(b, Opaque::Kind::semver);
-  if (x && y) return compare_versions(*parse_version(x->text), *parse_version(y->text));
+  if (x && y) {
+    SKIFF_TRY(const Version left, checked_version(x->text));
+    SKIFF_TRY(const Version right, checked_version(y->text));
+    return compare_versions(left, right);
+  }
   SKIFF_TRY(const Quantity p, as_quantity(a));
   SKIFF_TRY(const Quantity q, as_quantity(b));
   return p < q ? -1 : q < p ? 1 : 0;
