@@ -247,8 +247,8 @@ Result<Quantity> Quantity::parse(std::string_view text) {
 
 Result<std::string> Quantity::canonicalize(std::string_view text) {
   SKIFF_TRY(const Parts parts, split(text));
-  if (keeps_spelling(parts)) return std::string(text);
   SKIFF_TRY(const Quantity q, parse(text));
+  if (keeps_spelling(parts)) return std::string(text);
   return q.to_string();
 }
 
