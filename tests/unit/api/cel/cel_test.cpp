@@ -249,6 +249,7 @@ TEST_CASE("the format mac has 6 or 8 or 20 bytes") {
       CHECK(has_openapi_format("mac", text) == (bytes == 6 || bytes == 8 || bytes == 20));
     }
   }
+  CHECK(has_openapi_format("mac", "001122aabbcc"));
   CHECK_FALSE(has_openapi_format("mac", "00:11-22:33:44:55"));
 }
 
