@@ -52,6 +52,13 @@ class HtmlRewriter {
     copy(at == std::string_view::npos ? at : at + end.size());
   }
 
+  std::size_t find_end_tag(std::string_view name) const {
+    std::size_t at = rest_.find("</");
+    while (at != std::string_view::npos && !iequals(rest_.substr(at + 2, name.size()), name))
+      at = rest_.find("</", at + 2);
+    return at;
+  }
+
   void tag() {
     const std::string name = lower(rest_.substr(1, rest_.find_first_of(" \t\r\n\f/>") - 1));
     copy(1 + name.size());
@@ -61,7 +68,7 @@ class HtmlRewriter {
     }
     copy(1);
     // Script and style content is not markup.
-    if (name == "script" || name == "style") copy(lower(rest_).find("</" + name));
+    if (name == "script" || name == "style") copy(find_end_tag(name));
   }
 
   void attribute() {

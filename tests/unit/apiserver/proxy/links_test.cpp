@@ -39,4 +39,13 @@ TEST_CASE("only the links of a proxied HTML page are changed") {
   }
 }
 
+// Takes minutes if the work is quadratic.
+TEST_CASE("a proxied page may have many scripts") {
+  std::string page;
+  for (int i = 0; i < 200'000; ++i) page += "<script></b><a href=/x></SCRIPT>";
+  const std::string out = rewrite_html(page + "<a href=/x><style></", kLocation);
+  REQUIRE(out.starts_with(page));
+  CHECK(out.substr(page.size()) == "<a href=" + kPrefix + "/x><style></");
+}
+
 }  // namespace links_test
