@@ -106,7 +106,7 @@ void ServiceAllocator::set_ranges(const std::vector<std::string>& cidrs) {
     if (std::any_of(pools.begin(), pools.end(), same)) continue;
     const auto known = std::find_if(pools_.begin(), pools_.end(), same);
     if (known != pools_.end()) {
-      pools.push_back(std::move(*known));
+      pools.push_back(*known);  // a copy, because a later range may overlap it
       continue;
     }
     for (const Pool& other : pools_) {
