@@ -125,6 +125,10 @@ bool requirement_matches(const api::LabelSelector::Requirement& r, std::string_v
   return false;
 }
 
+bool is_indexed_by_node(const api::Resource& r) {
+  return r.is("", "pods") || r.is("resource.k8s.io", "resourceslices");
+}
+
 // Each requirement is tested against each object, and each event of a watch.
 Result<void> check_requirements(std::size_t count) {
   constexpr std::size_t kMaxRequirements = 256;
@@ -175,7 +179,7 @@ Result<Selection> Selection::make(const api::Resource& served, std::string_view 
                          "\" is not a known field selector: only \"metadata.name\", "
                          "\"metadata.namespace\"");
     }
-    if (!s.node_ && test.equal && test.label == kNodeName && test.path.size() == 2)
+    if (!s.node_ && test.equal && test.label == kNodeName && is_indexed_by_node(served))
       s.node_ = test.value;
     s.fields_.push_back(std::move(test));
   }
@@ -258,9 +262,9 @@ std::optional<std::pair<std::string, std::string>> Selection::attribute() const 
 
 store::Attributes attributes_of(const api::Resource& stored, const api::Value& root) {
   store::Attributes out;
-  const bool on_nodes = stored.is("", "pods") || stored.is("resource.k8s.io", "resourceslices");
   // A ResourceSlice has this field at the same path.
-  if (on_nodes) out.emplace_back(kNodeName, api::corev1::Pod(root).spec().node_name());
+  if (is_indexed_by_node(stored))
+    out.emplace_back(kNodeName, api::corev1::Pod(root).spec().node_name());
   return out;
 }
 
