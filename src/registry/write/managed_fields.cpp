@@ -55,6 +55,8 @@ class ServedVersions final : public api::KindVersions {
 std::vector<std::string_view> ignored_fields(const api::Resource& r, std::string_view subresource) {
   const bool requests = r.is("certificates.k8s.io", "certificatesigningrequests");
   if (subresource == "approval") return {"spec", "status.certificate"};
+  if (subresource == "resize" || subresource == "ephemeralcontainers")
+    return {"metadata", "status"};
   if (subresource != "status") {
     std::vector<std::string_view> out;
     if (r.subresource("status")) out.push_back("status");

@@ -152,11 +152,9 @@ void copy_resources(api::ListEditor<api::corev1::Container> containers,
   }
 }
 
-// For ephemeralcontainers and resize: resets all of a Pod but its metadata and one part of its
-// spec.
+// For ephemeralcontainers and resize: resets all of a Pod but one part of its spec.
 void take_spec_part(Value& doc, const Value& old, std::string_view subresource) {
   api::Document<api::corev1::Pod> result(old);
-  result.edit().set_metadata(api::object_meta(doc));
   const auto spec = result.edit().spec();
   const auto given = api::corev1::Pod(doc).spec();
   if (subresource == "ephemeralcontainers") {
