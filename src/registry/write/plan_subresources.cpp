@@ -145,7 +145,8 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
   if (replicas < 0)
     problems.invalid("spec.replicas", replicas, "must be greater than or equal to 0");
   if (!problems.empty()) return problems.to_error("autoscaling", "Scale", target.name);
-  Value doc = object_of(item)->root();
+  const ObjectPtr old = object_of(item);
+  Value doc = old->root();
   Value* at = &doc;
   for (const std::string& name : replicas_path(*target.resource)) at = &at->member(name);
   const bool same = at->is_int() && at->as_int() == replicas;
@@ -159,6 +160,7 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
   if (!same) {
     *at = replicas;
     edit_metadata(doc).set_generation(api::object_meta(doc).generation() + 1);
+    if (target.resource->custom) SKIFF_CHECK(check_document(call, doc, &old->root()));
   }
   Plan changed;
   changed.replaces = item;
