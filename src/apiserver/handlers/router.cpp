@@ -83,7 +83,8 @@ Task<void> Router::serve(std::unique_ptr<Context> context, http::Exchange* excha
     result = co_await handlers_.non_resource.serve(&c);
   }
   http::Response response = result ? std::move(*result) : status_response(result.error());
-  if (c.info.verb == "list") {
+  // A failed request may name any resource, and its response is not a list.
+  if (result && c.info.verb == "list") {
     flow_control_.record_list(c.info.resource, http::total_size(response.body));
   }
   finish_response(c, response);
