@@ -21,12 +21,12 @@
 namespace skiff::registry {
 namespace {
 
-// Members that are neither system data nor status.
-bool is_spec_member(std::string_view member) {
-  return member != "metadata" && member != "status" && member != "kind" && member != "apiVersion";
-}
-
-bool spec_differs(const Value& a, const Value& b) {
+// The status of a custom resource counts: it can differ only if it is not a subresource.
+bool spec_differs(const api::Resource& resource, const Value& a, const Value& b) {
+  const auto is_spec_member = [&](std::string_view member) {
+    return member != "metadata" && member != "kind" && member != "apiVersion" &&
+           (member != "status" || resource.custom);
+  };
   for (const api::Member& m : a.members()) {
     if (is_spec_member(m.name) && !(m.value == b[m.name])) return true;
   }
@@ -60,9 +60,10 @@ void keep_system_fields(Value& doc, const Value& old) {
     metadata.set_deletion_grace_period_seconds(previous.deletion_grace_period_seconds());
 }
 
-void update_generation(const Strategy& strategy, Value& doc, const Value& old) {
+void update_generation(const api::Resource& resource, Value& doc, const Value& old) {
+  const Strategy& strategy = strategy_of(resource);
   if (!strategy.has_generation && !strategy.raises_generation) return;
-  const bool changed = spec_differs(doc, old);
+  const bool changed = spec_differs(resource, doc, old);
   if (strategy.raises_generation ? strategy.raises_generation(doc, old, changed) : changed)
     edit_metadata(doc).set_generation(api::object_meta(old).generation() + 1);
 }
@@ -118,7 +119,7 @@ Result<void> finish_update(Call& call, const Write&, Plan& plan) {
   }
   drop_disabled_fields(call, doc, &old);
   if (strategy.on_update) SKIFF_CHECK(strategy.on_update(call, doc, old));
-  update_generation(strategy, doc, old);
+  update_generation(call.resource, doc, old);
   SKIFF_CHECK(check_finalizers(call.resource, doc, old));
   if (!changes_storage_version(call, plan) && respond_if_unchanged(old, plan)) return {};
   SKIFF_CHECK(check_document(call, doc, &old));
@@ -207,7 +208,7 @@ Result<void> finish_subresource(Call& call, const Write&, Plan& plan) {
     if (sub == "ephemeralcontainers")
       check_ephemeral(api::corev1::Pod(doc), api::corev1::Pod(old), problems);
     if (!problems.empty()) return errors::invalid(call.resource, call.target.name, problems);
-    update_generation(strategy, doc, old);
+    update_generation(call.resource, doc, old);
   } else {  // status and approval
     preserve_all_except(doc, old, "status");
     if (call.resource.custom) restore_member(doc, old, "metadata");
