@@ -72,7 +72,7 @@ Result<void> finish_create(Call& call, const Write& write, Plan& plan) {
   Value& doc = plan.document;
   const Strategy& strategy = strategy_of(call.resource);
   fill_system_fields(call.core, doc, strategy);
-  SKIFF_CHECK(fill_status(call.resource, strategy, doc));
+  SKIFF_CHECK(fill_status(*call.target.resource, strategy, doc));
   // A CRD may have a default for the status that was just removed.
   if (call.resource.custom && (*call.resource.type->schema)["properties"]["status"].has("default"))
     SKIFF_CHECK(set_defaults(call.resource, doc));

@@ -114,7 +114,7 @@ Result<void> finish_update(Call& call, const Write&, Plan& plan) {
   const Value& old = object->root();
   Value& doc = plan.document;
   keep_system_fields(doc, old);
-  if (call.resource.subresource("status") || !strategy.initial_status.empty()) {
+  if (call.target.resource->subresource("status") || !strategy.initial_status.empty()) {
     restore_member(doc, old, "status");
   }
   drop_disabled_fields(call, doc, &old);
