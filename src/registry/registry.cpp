@@ -42,12 +42,6 @@ void connect_admission(Core& core, Admission* provider) {
   core.chain.assign(std::move(entries), *core.options.admission);
 }
 
-void adopt_services(Core& core) {
-  for (const ItemPtr& item : core.all("", "services", "")) {
-    services::adopt(core, object_of(item)->root());
-  }
-}
-
 // Schedules the expiry of stored Events by their timestamps, except those younger than `min_age`.
 void schedule_event_expiry(Core& core, Duration min_age = Duration::zero()) {
   const WallTime now = core.env.clock->wall();

@@ -46,9 +46,7 @@ void rebuild_allocator(Core& core) {
                                       core.options.node_port_min, core.options.node_port_max);
   if (fresh) core.services = std::move(*fresh);
   adopt_ranges(core);
-  for (const ItemPtr& item : core.all("", "services", "")) {
-    services::adopt(core, object_of(item)->root());
-  }
+  adopt_services(core);
 }
 
 }  // namespace
@@ -147,6 +145,12 @@ void adopt_ranges(Core& core) {
   }
 }
 
+void adopt_services(Core& core) {
+  for (const ItemPtr& item : core.all("", "services", "")) {
+    services::adopt(core, object_of(item)->root());
+  }
+}
+
 Task<void> watch_ranges(Core* core) {
   for (;;) {
     store::WatchOptions options;
@@ -155,6 +159,7 @@ Task<void> watch_ranges(Core* core) {
     if (!watch) co_return;
     for (;;) {
       read_ranges(*core);
+      adopt_services(*core);  // a new range may cover the addresses of a terminating one
       const auto events = co_await (*watch)->next();
       if (!events && events.error().code == Code::expired) break;
       if (!events) co_return;  // the store was closed

@@ -25,7 +25,9 @@ Task<Result<void>> erase_items(Core* core, std::vector<ItemPtr> items);
 // Loads the ranges of all ServiceCIDRs, and the addresses of manually created IPAddresses. Call
 // before the Services are adopted.
 void adopt_ranges(Core& core);
-// Keeps both up to date. Runs until cancelled.
+// Marks the addresses and node ports of the stored Services as used.
+void adopt_services(Core& core);
+// Keeps the ranges and reserved addresses up to date. Runs until cancelled.
 Task<void> watch_ranges(Core* core);
 Task<void> watch_addresses(Core* core);
 
