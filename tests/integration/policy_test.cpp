@@ -215,6 +215,22 @@ TEST_CASE("allowed egress is still subject to ingress policies") {
   CHECK_FALSE(g.reaches("a", "c"));
 }
 
+TEST_CASE("a late event from before a pod was scheduled does not end its isolation") {
+  SKIP_UNLESS_ABLE();
+  PolicyFixture g;
+  g.apply("red", "deny", "podSelector: {}, policyTypes: [Ingress]");
+  // Only the watch of all pods sees the unscheduled pod.
+  client::DeleteOptions now;
+  now.grace_period_seconds = 0;
+  g.api.watches_are_silent = true;
+  REQUIRE(g.api.remove_now(client::resources::kPods.at("red", "a"), now).has_value());
+  g.api.watches_are_silent = false;
+  g.create(client::resources::kPods, "{metadata: {namespace: red, name: a}, spec: {}}");
+  g.settle();
+  g.add_pod("blue", "e");  // waits until the rules are applied
+  CHECK_FALSE(g.reaches("c", "a"));
+}
+
 TEST_CASE("a large Service does not affect others") {
   SKIP_UNLESS_ABLE();
   lab::Cluster c;

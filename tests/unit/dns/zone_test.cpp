@@ -4,6 +4,7 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+#include "resolver.hpp"
 #include "support/fake_client.hpp"
 #include "support/loop.hpp"
 
@@ -26,6 +27,8 @@ constexpr std::string_view kServices = R"(
   spec: {clusterIP: None, ports: []}
 - metadata: {name: mail, namespace: shop}
   spec: {type: ExternalName, externalName: mail.example.com}
+- metadata: {name: alias, namespace: shop}
+  spec: {type: ExternalName, externalName: db.shop.svc.cluster.local}
 )";
 constexpr std::string_view kSlices = R"(
 - metadata:
@@ -52,6 +55,7 @@ class ZoneFixture {
     loop_.run();
   }
 
+  Env env() const { return loop_.env; }
   const Zone& zone() const { return *zone_; }
   Message exchange(std::string_view name, std::uint16_t type) const {
     Message reply;
@@ -188,6 +192,17 @@ TEST_CASE("names for which the cluster is authoritative") {
   CHECK_FALSE(owns("example.com"));
   CHECK_FALSE(owns("1.2.0.192.in-addr.arpa"));
   CHECK_FALSE(owns("in-addr.arpa"));
+}
+
+TEST_CASE("an alias of a name without the queried type has one SOA record") {
+  ZoneFixture f;
+  Upstream upstream(f.env(), {}, "");
+  Resolver resolver(f.env(), f.zone(), upstream);
+  Message query;
+  query.question = {name_from_text("alias.shop.svc.cluster.local").value(), type::aaaa};
+  const Message reply = resolver.resolve_local(query).value();
+  CHECK(reply.answer.size() == 1);
+  CHECK(reply.authority.size() == 1);
 }
 
 }  // namespace zone_test

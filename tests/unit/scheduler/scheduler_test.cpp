@@ -298,4 +298,78 @@ TEST_CASE("a WaitForFirstConsumer PVC gets a node that can provide its volume") 
   CHECK(notified("disks") == "n3");
 }
 
+TEST_CASE("a pod keeps its place while its volume is provisioned") {
+  Fixture f;
+  const auto yaml = [](const std::string& text) { return api::parse_yaml(text).value(); };
+  const client::Ref classes{"storage.k8s.io", "v1", "storageclasses"};
+  const client::Ref claims = client::resources::kPersistentVolumeClaims.in("a");
+  const auto add = [&](const client::Ref& at, const std::string& text) {
+    REQUIRE(f.api.create_now(at, yaml(text)).has_value());
+  };
+  const auto patch = [&](const client::Ref& at, const std::string& text) {
+    REQUIRE(f.api.patch_now(at, yaml(text)).has_value());
+    f.loop.run(20s);
+  };
+  const auto selected = [&](const char* name) {
+    const auto claim = f.api.find(claims.at("a", name));
+    return claim->annotations()["volume.kubernetes.io/selected-node"].as_string();
+  };
+  add(classes,
+      "{metadata: {name: disks}, provisioner: disk.test, volumeBindingMode: WaitForFirstConsumer}");
+  for (const char* name : {"n1", "n2"}) f.add_node(name, "{zone: one}");
+  f.start();
+  for (const std::string name : {"p", "q"}) {
+    add(claims, "{metadata: {name: " + name + "}, spec: {storageClassName: disks}}");
+    f.add_pod(name,
+              "{affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: "
+              "[{topologyKey: zone, labelSelector: {matchLabels: {app: db}}}]}}, volumes: [{name: "
+              "d, persistentVolumeClaim: {claimName: " +
+                  name + "}}]}",
+              "{app: db}");
+    f.loop.run(20s);
+    REQUIRE(f.scheduler.explain({"a", name}).has_value());
+  }
+  REQUIRE_FALSE(selected("p").empty());
+  REQUIRE(selected("q").empty());
+  SECTION("until it is bound") {
+    add(client::resources::kPersistentVolumes,
+        "{metadata: {name: v}, spec: {claimRef: {namespace: a, name: p}}}");
+    patch(claims.at("a", "p"),
+          "{metadata: {annotations: {pv.kubernetes.io/bind-completed: 'yes'}}, spec: {volumeName: "
+          "v}}");
+    patch(claims.at("a", "p").sub("status"), "{status: {phase: Bound}}");
+    CHECK_FALSE(f.node_of("p").empty());
+    CHECK(selected("q").empty());
+  }
+  SECTION("until it is deleted") {
+    REQUIRE(f.api.remove_now(kPods.at("a", "p")).has_value());
+    f.loop.run(20s);
+    CHECK_FALSE(selected("q").empty());
+  }
+  SECTION("until its PVC is deleted") {
+    REQUIRE(f.api.remove_now(claims.at("a", "p")).has_value());
+    f.loop.run(20s);
+    CHECK_FALSE(selected("q").empty());
+  }
+}
+
+TEST_CASE("a pod is scheduled only if it owns its ephemeral PVC") {
+  Fixture f;
+  const auto add = [&](const client::Ref& at, const std::string& text) {
+    REQUIRE(f.api.create_now(at, *api::parse_yaml(text)).has_value());
+  };
+  f.add_node("n1");
+  add(client::resources::kPersistentVolumes, "{metadata: {name: v}}");
+  for (const std::string name : {"p", "q"}) {
+    add(client::resources::kPersistentVolumeClaims.in("a"),
+        "{metadata: {name: " + name +
+            "-d, ownerReferences: [{uid: uid-p, controller: true}]}, spec: {volumeName: v}, "
+            "status: {phase: Bound}}");
+    f.add_pod(name, "{volumes: [{name: d, ephemeral: {volumeClaimTemplate: {}}}]}");
+  }
+  f.start();
+  CHECK(f.node_of("p") == "n1");
+  CHECK(f.node_of("q").empty());
+}
+
 }  // namespace scheduler_test

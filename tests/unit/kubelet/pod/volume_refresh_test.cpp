@@ -201,4 +201,23 @@ TEST_CASE("a volume cannot repeat a large key without limit") {
   CHECK(node.runtime.containers.empty());
 }
 
+TEST_CASE("an ephemeral PVC is mounted only for its owner") {
+  for (const std::string owner : {"u1", "other"}) {
+    Node node("{containers: [{name: a, " + kDemo +
+              ", volumeMounts: [{name: v, mountPath: /v}]}], volumes: [{name: v, ephemeral: "
+              "{volumeClaimTemplate: {}}}]}");
+    const Value volume =
+        yaml("{metadata: {name: v}, spec: {claimRef: {uid: c1}, hostPath: {path: " +
+             node.directory.path + "/data}}}");
+    const Value claim = yaml(
+        "{metadata: {name: web-v, namespace: default, uid: c1, ownerReferences: [{controller: "
+        "true, uid: " +
+        owner + "}]}, spec: {volumeName: v}, status: {phase: Bound}}");
+    REQUIRE(node.api.create_now(client::resources::kPersistentVolumes, volume).has_value());
+    REQUIRE(node.api.create_now(client::resources::kPersistentVolumeClaims, claim).has_value());
+    node.start();
+    CHECK((node.events_of("FailedMount") == 0) == (owner == "u1"));
+  }
+}
+
 }  // namespace volume_refresh_test
