@@ -380,13 +380,19 @@ Task<Result<void>> GarbageCollector::attempt_to_delete(GraphNode node) {
 std::optional<std::uint16_t> GarbageCollector::resource_of(metav1::OwnerReference reference) const {
   const auto version = api::GroupVersion::parse(reference.api_version());
   if (!version) return std::nullopt;
+  // A deleted resource shows that the owner is gone only if no other resource has its kind now.
+  std::optional<std::uint16_t> deleted;
+  bool unserved = false;
   for (std::size_t i = 0; i < resources_.size(); ++i) {
-    if (sinks_[i]->state == State::unserved) continue;
-    if (resources_[i].kind == reference.kind() && resources_[i].ref.group == version->group) {
-      return static_cast<std::uint16_t>(i);
-    }
+    if (resources_[i].kind != reference.kind() || resources_[i].ref.group != version->group)
+      continue;
+    const Sink& sink = *sinks_[i];
+    if (sink.state == State::served) return sink.resource;
+    if (sink.state == State::deleted) deleted = sink.resource;
+    if (sink.state == State::unserved) unserved = true;
   }
-  return std::nullopt;
+  if (unserved) return std::nullopt;
+  return deleted;
 }
 
 Task<Result<Owners>> GarbageCollector::classify(AnyObject object, bool namespaced) {
