@@ -134,6 +134,20 @@ struct PolicyController::State {
     mark_dirty();
   }
 
+  // Either pod watch can lag behind the other, so they must not share keys in the tables.
+  void update_remote(const Ptr<Pod>& before, const Ptr<Pod>& now) {
+    const auto is_remote = [this](const Ptr<Pod>& pod) {
+      return pod && pod->spec().node_name() != options.node_name;
+    };
+    if (!is_remote(before) && !is_remote(now)) return;
+    NamespacedName key = (now ? now : before)->key();
+    key.name += "/remote";
+    for (PolicyTable& table : tables) {
+      table.set_pod(key, is_remote(now) ? policy_pod(*now, table.ip().v6) : std::nullopt, false);
+    }
+    mark_dirty();
+  }
+
   void set_virtual_pod(const NamespacedName& key, const IpAddress& address, PolicyPod pod) {
     for (PolicyTable& table : tables) {
       if (table.ip().v6 == address.v6) return table.set_pod(key, std::move(pod), false);
@@ -186,14 +200,8 @@ struct PolicyController::State {
       }
       mark_dirty();
     });
-    pods.add_handler([this](const Ptr<Pod>& before, const Ptr<Pod>& now) {
-      const Pod pod = now ? *now : *before;
-      if (pod.spec().node_name() == options.node_name) return;
-      for (PolicyTable& table : tables) {
-        table.set_pod(pod.key(), policy_pod(*now, table.ip().v6), false);
-      }
-      mark_dirty();
-    });
+    pods.add_handler(
+        [this](const Ptr<Pod>& before, const Ptr<Pod>& now) { update_remote(before, now); });
     const TypedInformer<Node> nodes(factory);
     nodes.add_handler([this](const Ptr<Node>& before, const Ptr<Node>& now) {
       update_ingress_proxy_peers(before, now);

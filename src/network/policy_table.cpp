@@ -478,7 +478,8 @@ void PolicyTable::update_pod(const NamespacedName& key) {
   if (it != pods_.end()) {
     const PolicyPod& pod = it->second.pod;
     const bool local = it->second.local;
-    const bool computed = isolate({"rules", "v1/pods", key.ns, key.name, pod.uid}, [&] {
+    const auto name = std::string_view(key.name).substr(0, key.name.find('/'));
+    const bool computed = isolate({"rules", "v1/pods", key.ns, name, pod.uid}, [&] {
       add_memberships(key, pod, items);
       if (local) isolate_pod(key, pod, Direction::in, items);
       if (local) isolate_pod(key, pod, Direction::out, items);

@@ -38,7 +38,7 @@ class PolicyTable {
   // A document that is not set, or null labels, mean that the object was deleted.
   void set_policy(const api::NamespacedName& key, api::networkingv1::NetworkPolicy document);
   void set_namespace(const std::string& name, const api::Value* labels);
-  // `local`: it runs on this node.
+  // `local`: it runs on this node. A "/SUFFIX" in the key separates pods that have one name.
   void set_pod(const api::NamespacedName& key, std::optional<PolicyPod> pod, bool local);
 
   // Recomputes the rules of changed pods for a few milliseconds, and returns how many pods are
