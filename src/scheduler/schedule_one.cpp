@@ -16,7 +16,7 @@ ScheduleResult Scheduler::Impl::schedule_pod(ProfileState& profile, const PodInf
   return result;
 }
 
-// For a pod that needs devices or extenders. Call Devices::end_attempt() after using the result.
+// Also handles devices and extenders. Call Devices::end_attempt() after using the result.
 Task<Result<ScheduleResult>> Scheduler::Impl::schedule_suspending(ProfileState* profile,
                                                                   PodInfoPtr pod) {
   const std::uint64_t tie_breaker = env_.random->next();
@@ -118,8 +118,10 @@ void Scheduler::Impl::handle_result(ProfileState& profile, const PodInfoPtr& pod
                                     ScheduleResult result, Batch& batch) {
   if (result.node != nullptr) {
     const std::string& node = result.node->name;
-    if (set_selected_node(pod, node, batch)) return;
+    // A pod that waits for volumes stays assumed until its next attempt, because they may tie it to
+    // this node.
     snapshot_.assume_pod(pod, node);
+    if (set_selected_node(pod, node, batch)) return;
     if (binds_individually(profile, *pod)) {
       // Reserve runs now, so that the next pod is not given the same resources.
       for (BindingCyclePlugin* plugin : profile.framework.binding_plugins(*pod))

@@ -212,10 +212,11 @@ ProfileState* Scheduler::Impl::profile_state_of(const std::string& scheduler_nam
 
 void Scheduler::Impl::on_pod(const Ptr<corev1::Pod>& old, const Ptr<corev1::Pod>& now) {
   if (!now) {
+    const bool had_node = is_assigned(old) || snapshot_.is_assumed_pod(old->uid());
     queue_.remove(old->uid());
     snapshot_.remove_pod(old->uid());
     snapshot_.unmark_victim(old->uid());
-    if (is_assigned(old)) queue_.move_to_active_or_backoff(cluster_event::pod_deleted);
+    if (had_node) queue_.move_to_active_or_backoff(cluster_event::pod_deleted);
     return;
   }
   if (old && old->uid() != now->uid()) {
@@ -236,8 +237,10 @@ void Scheduler::Impl::on_pod(const Ptr<corev1::Pod>& old, const Ptr<corev1::Pod>
                        api::pod_requests(old->json()) != api::pod_requests(now->json()));
   const bool added_or_relabeled =
       !was_assigned || old->labels() != now->labels() || old->deleting() != now->deleting();
+  const bool abandoned = pod->node_name.empty() && snapshot_.is_assumed_pod(pod->uid);
+  if (abandoned) snapshot_.forget_pod(pod->uid);
   snapshot_.set_pod(std::move(pod));
-  if (ended || resized) {
+  if (ended || resized || abandoned) {
     queue_.move_to_active_or_backoff(cluster_event::pod_deleted);
   } else if (added_or_relabeled) {
     queue_.move_to_active_or_backoff(cluster_event::pod_added);
@@ -247,7 +250,7 @@ void Scheduler::Impl::on_pod(const Ptr<corev1::Pod>& old, const Ptr<corev1::Pod>
 void Scheduler::Impl::on_pending(const Ptr<corev1::Pod>& old, PodInfoPtr pod) {
   // The pod is already bound, and this update is older than its binding.
   if (snapshot_.is_assumed_pod(pod->uid) && !queue_.contains(pod->uid)) return;
-  if (!pod->nominated_node.empty()) {
+  if (!pod->nominated_node.empty() && !snapshot_.is_assumed_pod(pod->uid)) {
     snapshot_.add_nominated_pod(pod, pod->nominated_node);
   } else if (!old->status().nominated_node_name().empty()) {
     snapshot_.delete_nominated_pod(pod->uid);
@@ -281,12 +284,15 @@ Task<void> Scheduler::Impl::run() {
         queue_.retry_after_backoff(pod->uid);
         continue;
       }
+      // Set if the pod has waited for its volumes.
+      const std::string reserved = snapshot_.assumed_node_of(pod->uid);
       try {
+        snapshot_.forget_pod(pod->uid);
         if (uses_extenders(*pod)) {
           // The earlier pods of the batch need not wait for the extender.
           Batch ready = std::exchange(batch, Batch());
           co_await write(std::move(ready));
-        } else if (!devices_.needs_devices(*pod)) {
+        } else if (reserved.empty() && !devices_.needs_devices(*pod)) {
           handle_result(*profile, pod, schedule_pod(*profile, pod, env_.random->next()), batch);
           continue;
         }
@@ -307,6 +313,8 @@ Task<void> Scheduler::Impl::run() {
         finish_binding(pod, "", error);
       }
       devices_.end_attempt();
+      if (!reserved.empty() && snapshot_.assumed_node_of(pod->uid) != reserved)
+        queue_.move_to_active_or_backoff(cluster_event::pod_deleted);
     }
     co_await write(std::move(batch));
   }
@@ -328,10 +336,13 @@ Result<Explanation> Scheduler::Impl::explain(const api::NamespacedName& key) {
   api::Document<corev1::Pod> unscheduled(*object);
   unscheduled.edit().spec().clear_node_name();
   const PodInfo pod(Ptr<corev1::Pod>(api::Object::make(std::move(unscheduled).release())));
+  const std::string assumed = snapshot_.assumed_node_of(pod.uid);
   snapshot_.remove_pod(pod.uid);
   out.gated_reason = profile->framework.run_pre_enqueue_plugins(pod).message();
   out.nodes = profile->framework.explain(pod, snapshot_);
-  snapshot_.set_pod(std::make_shared<const PodInfo>(object));
+  const auto original = std::make_shared<const PodInfo>(object);
+  snapshot_.set_pod(original);
+  if (!assumed.empty()) snapshot_.assume_pod(original, assumed);
   return out;
 }
 

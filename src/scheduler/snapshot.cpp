@@ -221,6 +221,11 @@ void Snapshot::assume_pod(const PodInfoPtr& pod, const std::string& node) {
   assumed_[pod->uid] = node;
 }
 
+std::string Snapshot::assumed_node_of(const std::string& uid) const {
+  const auto at = assumed_.find(uid);
+  return at != assumed_.end() ? at->second : std::string();
+}
+
 void Snapshot::forget_pod(const std::string& uid) {
   if (assumed_.contains(uid)) remove_pod(uid);
 }

@@ -84,6 +84,7 @@ class Snapshot {
   void assume_pod(const PodInfoPtr& pod, const std::string& node);
   void forget_pod(const std::string& uid);
   bool is_assumed_pod(const std::string& uid) const { return assumed_.contains(uid); }
+  std::string assumed_node_of(const std::string& uid) const;  // "": none
 
   // Reserves resources on `node` for a pending pod, until it is scheduled or the nomination
   // deleted.

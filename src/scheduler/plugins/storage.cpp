@@ -13,6 +13,7 @@ using corev1::PersistentVolume;
 using corev1::PersistentVolumeClaim;
 
 constexpr const char* kSelectedNode = "volume.kubernetes.io/selected-node";
+constexpr const char* kBindCompleted = "pv.kubernetes.io/bind-completed";
 constexpr const char* kUnclaimedByClass = "scheduler: unclaimed volumes by class";
 constexpr const char* kCapacityByClass = "scheduler: capacities by class";
 
@@ -103,13 +104,15 @@ PodVolumeClaims Storage::claims_of(const PodInfo& pod) const {
       continue;
     }
     const auto storage_class = classes_.get("", spec.storage_class_name());
+    const std::string& node = claim->annotations()[kSelectedNode];
+    // The PVC's phase is written after its volume name. The pod keeps its node in between.
+    const bool binding = !node.empty() && claim->annotations().contains(kBindCompleted);
     if (storage_class->volume_binding_mode() !=
             storagev1::VolumeBindingMode::kWaitForFirstConsumer ||
-        !spec.volume_name().empty()) {
+        (!spec.volume_name().empty() && !binding)) {
       out.unschedulable_reason = "pod has unbound immediate PersistentVolumeClaims";
       return out;
     }
-    const std::string& node = claim->annotations()[kSelectedNode];
     if (node.empty()) {
       out.unbound_claims.push_back(claim);
     } else {
