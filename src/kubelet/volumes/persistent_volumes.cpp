@@ -203,7 +203,11 @@ Task<Result<void>> VolumeManager::set_up_claim(PodPtr pod, corev1::Volume pod_vo
   const api::NamespacedName claim_key{pod->ns(), claim_name(*pod, pod_volume)};
   SKIFF_CO_TRY(const auto claim, co_await claims.get(claim_key));
   // A pod that runs keeps its claim, and needs its other volumes refreshed.
-  if (claim->deleting() && pod->status().phase() != "Running") {
+  const bool starting = pod->status().phase() != "Running";
+  if (starting && pod_volume.has_ephemeral() && api::controller_of(*claim).uid() != pod->uid()) {
+    co_return invalid("the pod does not own its ephemeral PVC " + claim_key.to_string());
+  }
+  if (starting && claim->deleting()) {
     co_return invalid("can't start pod because PVC " + claim_key.to_string() + " is being deleted");
   }
   const api::NamespacedName volume_key{"", claim->spec().volume_name()};

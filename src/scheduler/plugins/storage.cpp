@@ -4,6 +4,7 @@
 
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/scheduling.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/volume_match.hpp"
 
 namespace skiff::scheduler {
@@ -26,6 +27,12 @@ bool allows_topology(storagev1::StorageClass storage_class, const NodeInfo& node
              return label != nullptr && expression.values().contains(*label);
            });
          });
+}
+
+bool is_ephemeral_claim(corev1::Pod pod, const std::string& name) {
+  return std::ranges::any_of(pod.spec().volumes(), [&](corev1::Volume volume) {
+    return volume.has_ephemeral() && pod.name() + "-" + volume.name() == name;
+  });
 }
 
 }  // namespace
@@ -96,6 +103,9 @@ PodVolumeClaims Storage::claims_of(const PodInfo& pod) const {
       out.unschedulable_reason = "persistentvolumeclaim \"" + name +
                                  "\" bound to non-existent persistentvolume \"" +
                                  spec.volume_name() + "\"";
+    } else if (is_ephemeral_claim(*pod.object, name) &&
+               api::controller_of(*claim).uid() != pod.uid) {
+      out.unschedulable_reason = "the pod does not own its ephemeral PVC \"" + name + "\"";
     }
     if (!out.unschedulable_reason.empty()) return out;
     const Ptr<PersistentVolume> volume = volume_of(*claim);
