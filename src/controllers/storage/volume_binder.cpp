@@ -12,10 +12,19 @@ using api::storagev1::StorageClass;
 
 constexpr const char* kByClass = "class";
 constexpr const char* kByClaim = "claim";
+constexpr const char* kByRequestedVolume = "requested volume";
 constexpr const char* kNoProvisioner = "kubernetes.io/no-provisioner";
 constexpr Duration kClaimCacheRecheck = 5s;
 
 std::vector<std::string> claim_of(Pv volume) { return {claim_key(volume).to_string()}; }
+
+// Whether a PVC may have the unclaimed volume that it names. Its selector does not apply.
+bool may_bind_by_name(Pv volume, Pvc claim) {
+  if (claim.annotations().contains(kBindCompleted)) return true;
+  Document<Pvc> request(claim);
+  request.edit().spec().clear_selector();
+  return !volume.deleting() && api::volume_matches_claim(volume, *request);
+}
 
 class PvcBinder final : public LoopController {
  public:
@@ -34,6 +43,10 @@ class PvcBinder final : public LoopController {
     claims_.add_index(kByClass, [](Pvc claim) -> std::vector<std::string> {
       if (!claim.spec().volume_name().empty()) return {};
       return {api::storage_class_of(claim)};
+    });
+    claims_.add_index(kByRequestedVolume, [](Pvc claim) -> std::vector<std::string> {
+      if (claim.spec().volume_name().empty() || claim.status().phase() == "Bound") return {};
+      return {claim.spec().volume_name()};
     });
   }
 
@@ -61,12 +74,13 @@ void PvcBinder::watch(WorkQueue& queue) {
   claims_.add_handler([&queue](const auto&, const auto& current) {
     if (current) queue.add(current->key());
   });
-  // A changed volume requeues its claim or, if it has none, the unbound claims of its class.
+  // A changed volume requeues its claim or, if it has none, the claims that could use it.
   volumes_.add_handler([this, &queue](const auto& previous, const auto& current) {
     const Pv volume = current ? *current : *previous;
     chosen_.erase(volume.name());
     if (volume.spec().has_claim_ref()) return queue.add(claim_key(volume));
     if (!current) return;
+    for (const auto& c : claims_.by_index(kByRequestedVolume, volume.name())) queue.add(c->key());
     for (const auto& c : claims_.by_index(kByClass, api::storage_class_of(volume))) {
       queue.add(c->key());
     }
@@ -87,7 +101,13 @@ Task<Result<Outcome>> PvcBinder::reconcile(NamespacedName key) {
     done = co_await sync_unbound_claim(claim, &outcome);
   } else {
     const Ptr<Pv> volume = volumes_.get("", name);
-    if (volume && (!volume->spec().has_claim_ref() || prebound_to(*volume, *claim))) {
+    const bool unclaimed = volume && !volume->spec().has_claim_ref();
+    if (unclaimed && !may_bind_by_name(*volume, *claim)) {
+      event(*claim, "Warning", "VolumeMismatch",
+            "failed to bind volume " + name +
+                ": it is being deleted, is too small, or differs in storageClassName, "
+                "volumeAttributesClassName, volumeMode or accessModes");
+    } else if (unclaimed || (volume && prebound_to(*volume, *claim))) {
       done = co_await bind(claim, volume, &outcome);
     } else if (claim->annotations().contains(kBindCompleted)) {
       done = co_await mark_lost(claim, &outcome);
