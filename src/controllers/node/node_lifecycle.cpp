@@ -138,6 +138,9 @@ void NodeLifecycleController::update_zone_counts(Health& health, const Ptr<corev
   health.zone = name;
   health.ready = ready;
   const bool affects_all_zones = was_full_disruption != full_disruption();
+  if (affects_all_zones && !was_full_disruption) {
+    for (const auto& entry : health_) queue_->add({"", entry.first});  // to remove NoExecute taints
+  }
   for (const auto& [zone_name, zone] : zones_) {
     if (affects_all_zones || changed.contains(zone_name)) wake_first(zone);
   }
@@ -216,6 +219,7 @@ Task<Result<Outcome>> NodeLifecycleController::reconcile(NamespacedName key) {
     cancel_eviction(key.name);
   }
   Document spec = tainted_spec(*node, evict, now());
+  if (full_disruption()) remove_eviction_taints(spec);
   const auto present = node->spec().taints();
   if (spec->taints() == present || (spec->taints().empty() && present.empty())) co_return outcome;
   Document next(*node);

@@ -89,6 +89,12 @@ Document<corev1::NodeSpec> tainted_spec(corev1::Node node, bool evict, WallTime 
   return spec;
 }
 
+void remove_eviction_taints(Document<corev1::NodeSpec>& spec) {
+  for (const char* key : {kNotReady, kUnreachable}) {
+    spec.edit().taints().erase_if(is_taint(key, TaintEffect::kNoExecute));
+  }
+}
+
 ZoneState zone_state(std::size_t ready, std::size_t not_ready) {
   if (ready == 0 && not_ready > 0) return ZoneState::full;
   // Upstream's threshold: 55 percent of the zone, and more than two nodes.

@@ -26,6 +26,8 @@ Document<corev1::NodeStatus> unknown_status(corev1::Node node, WallTime now);
 // (KEP-382). With `evict`, adds the NoExecute taint if the node is not ready. An existing one stays
 // while its cause persists.
 Document<corev1::NodeSpec> tainted_spec(corev1::Node node, bool evict, WallTime now);
+// Removes the NoExecute taints that tainted_spec() adds.
+void remove_eviction_taints(Document<corev1::NodeSpec>& spec);
 // Whether the node should have a NoExecute taint and lacks it.
 bool wants_eviction_taint(corev1::Node node);
 
