@@ -50,9 +50,10 @@ Resolver::Resolution Resolver::begin(const Message& query) {
   }
   const std::uint16_t wanted = query.question.type;
   for (int i = 0; zone_.owns(r.next.question.name); ++i) {
+    const std::size_t before = r.reply.answer.size();
     zone_.answer(r.next.question, r.reply);
     const auto& answer = r.reply.answer;
-    const bool alias = !answer.empty() && answer.back().type == type::cname;
+    const bool alias = answer.size() > before && answer.back().type == type::cname;
     if (!alias || wanted == type::cname || wanted == type::any || i == kMaxCnameChain) {
       r.done = true;
       return r;
