@@ -1,5 +1,7 @@
 #include <fcntl.h>
 #include <spawn.h>
+#include <sys/socket.h>
+#include <sys/un.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -108,6 +110,35 @@ TEST_CASE("kill -9 of skiff leaves containers running") {
   for (int n = 0; numbers >> n; ++expected) REQUIRE(n == expected);
   f.must(f.runtime().remove_sandbox(sandbox));
   for (const auto& left : f.leftovers()) FAIL_CHECK(left);
+}
+
+TEST_CASE("an oversized environment fails only its container") {
+  RuntimeFixture f;
+  const std::string pod = f.sandbox();
+  auto config = f.shell("true");
+  for (int i = 0; i < 50; ++i)
+    config.env.emplace_back(std::to_string(i), std::string(100'000, 'x'));
+  const std::string id = f.must(f.runtime().create_container(pod, config));
+  const auto started = f.run(f.runtime().start_container(id));
+  REQUIRE_FALSE(started.has_value());
+  CHECK(started.error().code == Code::too_large);
+  CHECK(f.wait_exit(f.start(pod, f.shell("true"))).exit_code == 0);
+}
+
+TEST_CASE("a shim whose connection breaks exits with its pod") {
+  RuntimeFixture f;
+  const std::string pod = f.sandbox();
+  const std::string program =
+      "/proc/" + std::to_string(f.runtime().sandbox_status(pod)->shim_pid) + "/exe";
+  for (int fd = 0; fd < 1024; ++fd) {
+    sockaddr_un peer{};
+    socklen_t size = sizeof peer;
+    if (::getpeername(fd, reinterpret_cast<sockaddr*>(&peer), &size) != 0) continue;
+    if (std::string_view(peer.sun_path) == "shim.sock") ::shutdown(fd, SHUT_RDWR);
+  }
+  f.wait_for([&] { return f.runtime().sandbox_status(pod)->state == SandboxState::not_ready; },
+             "the sandbox to be stopped");
+  f.wait_for([&] { return ::access(program.c_str(), F_OK) != 0; }, "the shim to exit");
 }
 
 TEST_CASE("a dead shim stops only its own pod") {

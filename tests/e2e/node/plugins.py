@@ -470,6 +470,21 @@ def devices_are_given_to_containers():
     wait_for("one that is ill", lambda: amounts() == ("2", "1"), 20)
 
 
+def a_restart_releases_the_devices_of_deleted_pods():
+    cluster.kill()
+    checkpoint = ROOT / "device-plugins/kubelet_internal_checkpoint"
+    state = json.loads(checkpoint.read_text())
+    kept = state["grants"]
+    checkpoint.write_text(json.dumps({**state, "grants": [*kept, {**kept[0], "podUID": "deleted"}]}))
+    cluster.start()
+    wait_for("only the allocations of existing pods", lambda: json.loads(checkpoint.read_text())["grants"] == kept)
+
+
+def a_restart_deletes_the_sockets_of_device_plugins():
+    sockets = [path.name for path in (ROOT / "device-plugins").iterdir() if path.is_socket()]
+    check(sockets == ["kubelet.sock"], str(sockets))
+
+
 STEPS = [
     a_driver_registers,
     a_claim_is_attached_staged_and_mounted,
@@ -484,6 +499,8 @@ STEPS = [
     unused_and_exclusive_claims,
     a_pod_over_the_attach_limit_fails,
     devices_are_given_to_containers,
+    a_restart_releases_the_devices_of_deleted_pods,
+    a_restart_deletes_the_sockets_of_device_plugins,
 ]
 try:
     code = harness.run_steps("plugins", STEPS, cluster)

@@ -170,6 +170,19 @@ TEST_CASE("a pod certificate is renewed with a new key, and kept until the signe
   CHECK(read("chain") == "third");
 }
 
+TEST_CASE("an emptyDir keeps the mode that a container gave it") {
+  namespace fs = std::filesystem;
+  Node node("{containers: [{name: a, " + kDemo + "}], volumes: [{name: v, emptyDir: {}}]}");
+  node.start();
+  const std::string path = node.options.root_dir + "/pods/u1/volumes/kubernetes.io~empty-dir/v";
+  CHECK(fs::status(path).permissions() == fs::perms::all);
+  fs::permissions(path, fs::perms::owner_all);
+  node.restart_kubelet();
+  node.exit("a", 1);
+  node.loop.run(5min);
+  CHECK(fs::status(path).permissions() == fs::perms::owner_all);
+}
+
 TEST_CASE("a sync loop cannot spin") {
   const auto run = [](SyncTrigger* trigger, bool request, int* count) -> Task<void> {
     for (; *count < 10'000; ++*count) {

@@ -125,6 +125,16 @@ TEST_CASE("a liveness probe that fails gets the container restarted") {
   CHECK(node.events_of("Killing") > 0);
 }
 
+TEST_CASE("an exec probe expands the literal values of variables") {
+  Node node("{containers: [{name: a, " + kDemo + R"(,
+      env: [{name: A, value: x}, {name: B, valueFrom: {fieldRef: {fieldPath: metadata.name}}}],
+      livenessProbe: {exec: {command: ['$(A)-$(B)-$(C)-$$(A)']}}}]})");
+  node.start();
+  node.loop.run(1min);
+  const auto& history = node.runtime.history;
+  CHECK(std::count(history.begin(), history.end(), "exec a x--$(C)-$(A)") > 0);
+}
+
 TEST_CASE("a probe's grace period applies only if that probe failed") {
   const auto probe = [](const char* name, int grace) {
     return fmt::format(", {}: {{exec: {{command: [check]}}, failureThreshold: 1{}}}", name,

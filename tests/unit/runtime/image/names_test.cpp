@@ -209,6 +209,8 @@ TEST_CASE("connection failures use upstream's messages") {
   CHECK(request_error({Code::unavailable, "cannot find the address: Name or service not known"},
                       "Get", url)
             .message.ends_with("lookup hub.test: no such host"));
+  CHECK(request_error({Code::timeout, "refused.test: timed out"}, "Get", url)
+            .message.ends_with("timed out"));
   const std::string signed_url = "https://cdn.test/blob?sig=secret";
   CHECK(
       request_error({Code::timeout, "GET " + signed_url + ": timed out"}, "Get", signed_url)

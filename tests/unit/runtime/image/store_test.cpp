@@ -497,9 +497,8 @@ TEST_CASE("pulling images") {
     Keyring wrong_then_right;
     wrong_then_right.add(registry.host() + "/team", {"user", "wrong", ""});
     CHECK(loop.run(store->pull(ref, wrong_then_right)).error().code == Code::unauthorized);
-    Keyring right;
-    right.add(registry.host(), {"user", "pass", ""});
-    CHECK(loop.run(store->pull(ref, right)).has_value());
+    wrong_then_right.add(registry.host(), {"user", "pass", ""});
+    CHECK(loop.run(store->pull(ref, wrong_then_right)).has_value());
   }
   SECTION("anonymous tokens") {
     registry.tokens = true;
