@@ -45,6 +45,18 @@ Result<std::string> hugetlbfs_options(corev1::Pod pod, std::string_view medium) 
       "the pod must request huge pages of the medium's size, such as hugepages-2Mi: 100Mi");
 }
 
+// Leaves an existing directory unchanged. A new one appears only once it has its mode and group.
+Result<void> make_directory_once(const std::string& path, int mode, std::int64_t group) {
+  std::error_code ec;
+  if (!fs::exists(path, ec) && !ec) {
+    const std::string staged = path + ".new";  // volume names have no dots
+    SKIFF_CHECK(make_directory(staged, mode, group));
+    fs::rename(staged, path, ec);
+  }
+  if (ec) return errno_error(ec.value(), "mkdir " + path);
+  return {};
+}
+
 const char* plugin_name(VolumeType type) {
   switch (type) {
     case VolumeType::empty_dir:
@@ -143,7 +155,8 @@ Result<void> make_empty_dir(const std::string& path, corev1::Pod pod,
                             corev1::EmptyDirVolumeSource source) {
   const std::string& medium = source.medium();
   const int mode = medium == "Memory" ? 01777 : 0777;
-  SKIFF_CHECK(make_directory(path, mode, fs_group_of(pod)));
+  // Containers may change the mode and the group later.
+  SKIFF_CHECK(make_directory_once(path, mode, fs_group_of(pod)));
   if (medium.empty() || is_mounted(path)) return {};
   const bool huge = medium.starts_with("HugePages");
   if (!huge && medium != "Memory") return invalid("unknown storage medium \"" + medium + '"');
