@@ -276,6 +276,13 @@ Task<Result<void>> RuntimeImpl::stop_sandbox(std::string id) {
 
 // Tells the shim to kill its containers and exit. Kills the shim if it does not respond.
 Task<Result<void>> RuntimeImpl::stop_shim(SandboxPtr sandbox) {
+  // A shim outlives a broken connection. One that cannot be reached again is taken to have exited.
+  const bool disconnected = sandbox->shim && !sandbox->shim->connected();
+  if (disconnected && sandbox->status.state == SandboxState::ready && !events_.closed()) {
+    auto connecting = connect(sandbox, layout_.sandbox(sandbox->status.id));
+    const Result<void> connected = co_await std::move(connecting);
+    if (!connected) co_return Result<void>();
+  }
   auto shim = sandbox->shim;
   if (!shim || !shim->connected()) co_return Result<void>();
   auto request = shim->next_request();

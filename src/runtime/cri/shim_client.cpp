@@ -110,6 +110,11 @@ Task<Result<ShimClient::ResponsePtr>> ShimClient::call(std::uint64_t request, st
   auto self = shared_from_this();
   auto pending = std::make_shared<Pending>(executor_);
   if (!connected_) co_return Error{Code::unavailable, "the pod's shim has exited"};
+  // The shim would close the connection, which stops the whole pod.
+  if (frame.size() > protocol::max_frame) {
+    co_return Error{Code::too_large, "the command, environment and mounts together exceed " +
+                                         std::to_string(protocol::max_frame >> 20U) + " MiB"};
+  }
   const ScopeExit forget([&] { pending_.erase(request); });
   pending_[request] = pending;
   post(std::move(frame), std::move(descriptors));
