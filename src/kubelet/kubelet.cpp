@@ -413,6 +413,9 @@ class Kubelet::Impl {
       if (selected(uid) && !known.contains(uid))
         worker_tasks_.spawn("leftovers of " + uid, remove_leftovers(uid));
     }
+    for (const std::string& uid : devices_.pods()) {
+      if (selected(uid) && !known.contains(uid)) devices_.release(uid);
+    }
     for (const std::string& uid : dra_.pods()) {
       if (selected(uid) && !known.contains(uid))
         worker_tasks_.spawn("devices of " + uid, unprepare_orphan(uid));

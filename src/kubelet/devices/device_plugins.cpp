@@ -272,6 +272,12 @@ void DeviceManager::release(const std::string& uid) {
     write_checkpoint();
 }
 
+std::set<std::string> DeviceManager::pods() const {
+  std::set<std::string> out;
+  for (const DeviceAllocation& allocation : allocations_) out.insert(allocation.uid);
+  return out;
+}
+
 Value DeviceManager::health(const std::string& uid, const std::string& container) const {
   Value out = Value::array();
   for (const DeviceAllocation& a : allocations_) {

@@ -11,6 +11,7 @@
 #include <functional>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "common/api_types.hpp"
@@ -43,6 +44,8 @@ class DeviceManager {
   // devices.
   Task<Result<DeviceEdits>> allocate(PodPtr pod, std::string container);
   void release(const std::string& uid);
+  // The UIDs of the pods that have devices.
+  std::set<std::string> pods() const;
   // Returns the container's allocatedResourcesStatus (device health).
   Value health(const std::string& uid, const std::string& container) const;
   // Device IDs by resource: those of one container, and all healthy ones.
