@@ -74,6 +74,10 @@ Result<void> DeviceManager::start() {
   std::error_code ec;
   fs::create_directories(directory_, ec);
   read_checkpoint();
+  for (fs::directory_iterator it(directory_, ec), end; !ec && it != end; it.increment(ec)) {
+    std::error_code ignored;
+    if (it->is_socket(ignored)) fs::remove(it->path(), ignored);
+  }
   return server_.listen(directory_ + "/kubelet.sock");
 }
 

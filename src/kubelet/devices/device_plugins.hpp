@@ -26,7 +26,8 @@ class DeviceManager {
  public:
   DeviceManager(Env env, const Options& options);
 
-  // Opens the socket, replacing an earlier kubelet's. Plugins notice that and register again.
+  // Deletes all sockets in the directory and opens its own. Plugins watch either the kubelet's
+  // socket or theirs, and register again.
   Result<void> start();
   Task<void> stop();
   // Called when counts() has changed.
