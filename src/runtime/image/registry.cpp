@@ -238,6 +238,12 @@ Task<Result<Repository::Response>> Repository::get(std::string path, std::string
       co_return co_await response_error(std::move(*response), path);
     }
     auto authorized = co_await authorize(*challenge);
+    // The token service can reject credentials too.
+    while (!authorized && authorized.error().code == Code::unauthorized &&
+           next_auth_ + 1 < auths_.size()) {
+      ++next_auth_;
+      authorized = co_await authorize(*challenge);
+    }
     if (!authorized) co_return authorized.error();
   }
 }
