@@ -143,13 +143,19 @@ class ClientCall final : public Stream, private StreamEvents {
   Transport transport_;
 };
 
+Task<Result<void>> connect_unix(asio::local::stream_protocol::socket* socket, std::string path) {
+  SKIFF_CO_TRY(const SocketAddress address, socket_address(path));
+  boost::system::error_code ec;
+  co_await socket->async_connect(address.endpoint, asio::redirect_error(asio::use_awaitable, ec));
+  if (ec) co_return error_of(kUnavailable, "connect to " + path + ": " + ec.message());
+  co_return Result<void>();
+}
+
 Task<Result<std::unique_ptr<ClientCall>>> begin(Env env, std::string path, std::string method,
                                                 std::string request, Duration timeout) {
-  SKIFF_CO_TRY(const SocketAddress address, socket_address(path));
   asio::local::stream_protocol::socket socket(env.executor);
-  boost::system::error_code ec;
-  co_await socket.async_connect(address.endpoint, asio::redirect_error(asio::use_awaitable, ec));
-  if (ec) co_return error_of(kUnavailable, "connect to " + path + ": " + ec.message());
+  auto connecting = connect_unix(&socket, std::move(path));
+  SKIFF_CO_CHECK(co_await std::move(connecting));
   auto call = std::make_unique<ClientCall>(std::move(socket), std::move(request));
   const CallHeaders headers;
   SKIFF_CO_CHECK(call->begin(method, timeout, headers));
@@ -186,6 +192,13 @@ Task<Result<std::string>> call(Env env, std::string socket, std::string method, 
     co_return error_of(kDeadlineExceeded, "context deadline exceeded");
   }
   co_return response;
+}
+
+Task<bool> is_listening(Env env, std::string socket) {
+  asio::local::stream_protocol::socket connection(env.executor);
+  auto connecting = connect_unix(&connection, std::move(socket));
+  const Result<void> connected = co_await std::move(connecting);
+  co_return connected.has_value();
 }
 
 Task<Result<std::string>> call_over_tcp(asio::ip::tcp::socket socket, CallHeaders headers,

@@ -28,6 +28,9 @@ inline constexpr std::size_t kMaxMessage = 4 << 20;
 Task<Result<std::string>> call(Env env, std::string socket, std::string method, std::string request,
                                Duration timeout, std::size_t max_response = kMaxMessage);
 
+// Whether a server listens on the Unix socket. Makes no call.
+Task<bool> is_listening(Env env, std::string socket);
+
 // Request headers of a call over TCP.
 struct CallHeaders {
   std::string authority = "localhost";

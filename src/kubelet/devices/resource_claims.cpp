@@ -1,7 +1,6 @@
 #include "devices/resource_claims.hpp"
 
 #include <algorithm>
-#include <boost/asio/local/stream_protocol.hpp>
 
 #include "common/pod.hpp"
 #include "skiff/api/editors/core.hpp"
@@ -362,11 +361,9 @@ Value DraManager::health(corev1::Pod pod, corev1::Container container) const {
 Task<bool> DraManager::driver_responds(std::string driver) const {
   const std::vector<Endpoint> endpoints = drivers_.at(driver);
   for (const Endpoint& endpoint : endpoints) {
-    asio::local::stream_protocol::socket socket(env_.executor);
-    boost::system::error_code failed;
-    const asio::local::stream_protocol::endpoint at(endpoint.socket);
-    co_await socket.async_connect(at, asio::redirect_error(asio::use_awaitable, failed));
-    if (!failed) co_return true;
+    auto checking = grpc::is_listening(env_, endpoint.socket);
+    const bool listening = co_await std::move(checking);
+    if (listening) co_return true;
   }
   co_return false;
 }
