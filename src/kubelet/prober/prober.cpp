@@ -6,6 +6,7 @@
 #include "skiff/base/contain.hpp"
 #include "skiff/http/redirect.hpp"
 #include "skiff/runtime/error_reasons.hpp"
+#include "spec/environment.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -22,6 +23,19 @@ api::corev1::Probe probe_of(api::corev1::Container container, ProbeType type) {
 
 std::int64_t positive_or(std::int64_t value, std::int64_t fallback) {
   return value > 0 ? value : fallback;
+}
+
+// As upstream, only literal values are substituted: a variable with valueFrom is empty.
+Result<std::vector<std::string>> probe_command(api::corev1::ExecAction action,
+                                               api::corev1::Container container) {
+  Environment literals;
+  for (const auto variable : container.env()) literals.put(variable.name(), variable.value());
+  Budget bytes(kMaxExpandedBytes);
+  std::vector<std::string> command = api::to_vector(action.command());
+  for (std::string& word : command) {
+    SKIFF_TRY(word, expand(word, literals, bytes));
+  }
+  return command;
 }
 
 constexpr int kMaxRedirects = 10;
@@ -178,7 +192,8 @@ Task<Result<void>> Prober::probe_grpc(const ProbeTarget* target, api::corev1::GR
 
 Task<Result<void>> Prober::probe_exec(const ProbeTarget* target, api::corev1::ExecAction action,
                                       Duration timeout) {
-  auto running = runtime_.exec_sync(target->id, api::to_vector(action.command()), timeout);
+  SKIFF_CO_TRY(auto command, probe_command(action, target->container));
+  auto running = runtime_.exec_sync(target->id, std::move(command), timeout);
   const Result<runtime::ExecResult> result = co_await std::move(running);
   if (!result) {
     if (result.error().code == Code::timeout) {
