@@ -11,6 +11,8 @@
 #include <cerrno>
 #include <cstring>
 
+#include "skiff/http/error_reasons.hpp"
+
 namespace skiff::http {
 namespace {
 
@@ -178,7 +180,9 @@ Result<std::vector<Endpoint>> resolve(const std::string& host, std::uint16_t por
     return resolve("127.0.0.1", port);
   }
   if (rc != 0) {
-    return Error{Code::unavailable, "failed to resolve \"" + host + "\": " + ::gai_strerror(rc)};
+    const ErrorReason reason = rc == EAI_NONAME || rc == EAI_NODATA ? kNoSuchHost : ErrorReason();
+    return make_error(Code::unavailable, reason,
+                      "failed to resolve \"" + host + "\": " + ::gai_strerror(rc));
   }
   for (const addrinfo* i = found; i != nullptr; i = i->ai_next) {
     endpoints.push_back(endpoint(i->ai_addr, i->ai_addrlen));

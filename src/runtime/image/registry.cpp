@@ -4,10 +4,12 @@
 
 #include <algorithm>
 #include <cctype>
+#include <cerrno>
 
 #include "image/digest.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/http/error_reasons.hpp"
 #include "skiff/http/proxy.hpp"
 #include "skiff/http/redirect.hpp"
 #include "skiff/runtime/error_reasons.hpp"
@@ -132,15 +134,12 @@ bool is_loopback_registry(std::string_view registry) {
 }
 
 Error request_error(Error error, std::string_view method, std::string_view url) {
-  const std::string text = lower(error.message);
-  const auto mentions = [&](std::string_view what) { return text.find(what) != std::string::npos; };
   std::string reason = error.message;
-  if (mentions(": proxy ")) {
-    reason = "proxyconnect: " + error.message.substr(text.find(": proxy ") + 2);
-  } else if (mentions("refused") && !mentions("certificate")) {
+  if (error.reason == http::kProxyConnectFailed) {
+    reason = "proxyconnect: " + error.message;
+  } else if (error.reason == ErrorReason::from_errno(ECONNREFUSED)) {
     reason = "dial tcp: connect: connection refused";
-  } else if (mentions("name or service not known") || mentions("no such host") ||
-             mentions("no address associated")) {
+  } else if (error.reason == http::kNoSuchHost) {
     const auto parsed = http::Url::parse(url);
     const std::string host = parsed ? parsed->host : std::string(url);
     reason = fmt::format("dial tcp: lookup {}: no such host", host);

@@ -53,7 +53,7 @@ Task<Result<Reply>> Client::call(const char* method, std::string request, Durati
   if (response) co_return Reply::parse(std::move(*response));
   Error error = response.error();
   // A connection that breaks has no gRPC status.
-  if (error.reason == grpc::status::kUnavailable || !error.message.starts_with("rpc error: "))
+  if (error.reason == grpc::status::kUnavailable || error.reason == ErrorReason())
     error.reason = kRuntimeUnreachable;
   co_return error;
 }

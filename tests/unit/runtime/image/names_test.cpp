@@ -3,6 +3,7 @@
 #include "image/documents.hpp"
 #include "image/index.hpp"
 #include "image/registry.hpp"
+#include "skiff/http/error_reasons.hpp"
 #include "skiff/runtime/images.hpp"
 
 namespace names_test {
@@ -204,10 +205,9 @@ TEST_CASE("local registries") {
 
 TEST_CASE("connection failures use upstream's messages") {
   const std::string url = "https://hub.test/v2/x/manifests/1";
-  CHECK(request_error({Code::unavailable, "hub.test: Connection refused"}, "Get", url)
+  CHECK(request_error(errno_error(ECONNREFUSED, "hub.test"), "Get", url)
             .message.ends_with("connect: connection refused"));
-  CHECK(request_error({Code::unavailable, "cannot find the address: Name or service not known"},
-                      "Get", url)
+  CHECK(request_error(make_error(Code::unavailable, http::kNoSuchHost, "no address"), "Get", url)
             .message.ends_with("lookup hub.test: no such host"));
   CHECK(request_error({Code::timeout, "refused.test: timed out"}, "Get", url)
             .message.ends_with("timed out"));
