@@ -169,9 +169,10 @@ def a_reset_beside_running_servers_is_reported():
 
 
 def a_snapshot_of_three_servers_is_restored():
-    """All servers are lost, and a has kept its keys and a snapshot."""
+    """All servers are lost, and a has kept its keys and a snapshot that was saved after it crashed."""
     (a.data / "snapshots").mkdir(exist_ok=True)
-    testbed.command("snapshot", "save", str(a.data / "snapshots" / "skiff-20260101T000000Z-r1.snapshot"))
+    check(write(a, "last"), "the last write")
+    check(a.get(f"{MAPS}/last")[0] == 200, "a does not have the last write")
     for server in (b, c):
         server.kill()
         server.wipe()
@@ -184,6 +185,7 @@ def a_snapshot_of_three_servers_is_restored():
         shown,
     )
     a.kill()
+    testbed.command("snapshot", "save", str(a.data / "snapshots" / "skiff-20260101T000000Z-r1.snapshot"))
     (a.data / "state.db").unlink()
     a.begin()
     advice = wait_for("the advice", lambda: re.search("this server cannot start yet.*", a.tail(5)))[0]
@@ -194,6 +196,7 @@ def a_snapshot_of_three_servers_is_restored():
     a.start("--cluster-init")
     join(b, c)
     check(c.get(f"{MAPS}/kept")[0] == 200, "the data is lost")
+    check(c.get(f"{MAPS}/last")[0] == 200, "the write that was only in the Raft log is lost")
     check([s["name"] for s in testbed.status()["servers"]] == ["a", "b", "c"], status(a))
 
 

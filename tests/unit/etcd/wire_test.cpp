@@ -68,6 +68,17 @@ TEST_CASE("etcd errors map to codes") {
       {503, R"({"error":"etcdserver: no leader","code":14})", Code::unavailable, true},
       {429, R"({"error":"etcdserver: mvcc: database space exceeded","code":8})", Code::unavailable,
        false},
+      // etcd 3.6: errors of calls, and of streams.
+      {400, R"({"code":11,"message":"etcdserver: mvcc: required revision has been compacted"})",
+       Code::expired, false},
+      {401, R"({"code":16,"message":"etcdserver: invalid auth token"})", Code::unauthorized, false},
+      {400, R"({"code":3,"message":"etcdserver: revision of auth store is old"})",
+       Code::unauthorized, false},
+      {404, R"({"code":5,"message":"etcdserver: requested lease not found"})", Code::not_found,
+       false},
+      {503, R"({"error":{"code":14,"message":"etcdserver: no leader"}})", Code::unavailable, true},
+      // Not etcd.
+      {503, R"({"code":503,"message":"no backend"})", Code::unavailable, true},
       {404, "404 page not found", Code::unavailable, false},
       {503, "<html>", Code::unavailable, true},
       {500, R"({"error":[]})", Code::internal, false},

@@ -184,6 +184,29 @@ TEST_CASE("key rotation re-encrypts all covered objects and retires the old key"
   close(loop, *store);
 }
 
+TEST_CASE("a key that is not active yet is not retired, even after a restart") {
+  Loop loop;
+  const Directory directory;
+  const auto store = make_store(loop);
+  put(loop, *store, "/core/secrets/a/s");
+  const std::string key = pki::EncryptionKeys::generate(loop.random).to_text();
+  for (const bool restarted : {false, true}) {
+    auto opened = Encryption::open(loop.env, options_in(directory));
+    REQUIRE(ok(opened));
+    const std::unique_ptr<Encryption> encryption = std::move(*opened);
+    Tasks tasks(loop);
+    encryption->start(tasks.group, *store, [] { return true; });
+    loop.run(5s);
+    if (!restarted) {
+      REQUIRE(ok(finish(loop, store->compact(store->revision()))));
+      REQUIRE(ok(finish(loop, encryption->add_key(key, false))));
+    }
+    loop.run(std::chrono::hours(1));
+    CHECK(encryption->status()["keys"].items().size() == 2);
+  }
+  close(loop, *store);
+}
+
 TEST_CASE("reloading the key file never drops a key that is still needed") {
   Loop loop;
   const Directory directory;

@@ -140,6 +140,31 @@ TEST_CASE("entries are read back across many segments", "[raft][entries]") {
   CHECK(loaded->snapshot.index == 190);
 }
 
+TEST_CASE("entries may have replaced those of a deleted segment", "[raft][entries]") {
+  Directory dir;
+  Index last = 2;
+  {
+    auto segments = dir.open();
+    REQUIRE(segments->load().has_value());
+    REQUIRE(segments->write(begin()).has_value());
+    while (dir.files().size() < 2) {
+      ++last;
+      REQUIRE(segments->write(one(last, 1, std::string(100, 'a'))).has_value());
+    }
+    for (Index i = last - 2; i <= last; ++i) REQUIRE(segments->write(one(i, 2, "b")).has_value());
+    Entries::Batch compaction;
+    compaction.snapshot = begin().snapshot;
+    compaction.snapshot->index = compaction.retain_from = last;
+    REQUIRE(segments->write(compaction).has_value());
+    REQUIRE(dir.files().size() == 1);
+  }
+  const auto loaded = dir.open()->load();
+  REQUIRE(loaded.has_value());
+  CHECK(loaded->first == last);
+  REQUIRE(loaded->entries.size() == 1);
+  CHECK(loaded->entries.front().term == 2);
+}
+
 TEST_CASE("any truncation of the last write loses only that write", "[raft][entries]") {
   Directory dir;
   {

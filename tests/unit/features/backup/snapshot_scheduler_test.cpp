@@ -4,6 +4,7 @@
 #include <filesystem>
 #include <fstream>
 
+#include "restore.hpp"
 #include "snapshot.hpp"
 
 namespace skiff::backup::snapshot_scheduler_test {
@@ -234,6 +235,38 @@ TEST_CASE("a restored database continues above all known revisions") {
   watch.after = 1000;
   CHECK_FALSE(b.store->watch(watch).has_value());
   CHECK(b.put("/new") > 1000);
+}
+
+TEST_CASE("restoring over a database that is older than the snapshot skips revisions") {
+  Fixture b;
+  store::SqliteOptions sqlite;
+  sqlite.path = b.directory.string() + "/state.db";
+  REQUIRE(b.run(build_database(b.env, sqlite, {}, 10)).has_value());
+  RestoreRequest request;
+  request.data_dir = b.directory.string();
+  request.from = request.data_dir + "/newer.snapshot";
+  ClusterState state;
+  state.revision = 5'000'000;
+  REQUIRE(write_snapshot(state, request.from, {}, b.clock.wall()).has_value());
+  REQUIRE(b.run(restore_snapshot(b.env, request)).has_value());
+  const auto restored = b.run(read_database(b.env, sqlite));
+  REQUIRE(restored.has_value());
+  CHECK(restored->revision > state.revision + kRevisionBump);
+}
+
+TEST_CASE("an existing snapshot directory keeps its mode") {
+  Fixture b;
+  b.open(store::make_memory_log());
+  const SnapshotSchedulerOptions options = b.options(0s, 1);
+  SnapshotScheduler scheduler(b.env, options, b.saving(), [&] { return b.store->revision(); });
+  REQUIRE(b.run(scheduler.take(false)).has_value());
+  CHECK(fs::status(options.directory).permissions() == fs::perms(0700));
+  fs::permissions(options.directory, fs::perms(0755));
+  b.put("/a");
+  const auto saved = b.run(scheduler.take(false));
+  REQUIRE(saved.has_value());
+  CHECK(fs::status(options.directory).permissions() == fs::perms(0755));
+  CHECK(fs::status(saved->path).permissions() == fs::perms(0600));
 }
 
 TEST_CASE("a replaced database is kept") {
