@@ -79,6 +79,13 @@ bool contains(std::string_view text, std::string_view what) {
   return text.find(what) != std::string_view::npos;
 }
 
+// The code is named `grpc_code` in a stream before etcd 3.6.
+RpcError parse_status(const api::Value& status) {
+  const std::int64_t code = status["grpc_code"].as_int();
+  return rpc_error_of_status(code != 0 ? code : status["code"].as_int(),
+                             status["message"].as_string());
+}
+
 }  // namespace
 
 std::string to_body(const RangeRequest& request) {
@@ -211,11 +218,7 @@ Result<api::Value> parse_response_json(std::string_view text) {
 
 Result<WatchResponse> parse_watch_response(std::string_view line) {
   SKIFF_TRY(const api::Value message, parse_response_json(line));
-  if (const api::Value* error = message.find("error")) {
-    std::int64_t code = (*error)["grpc_code"].as_int();
-    if (code == 0) code = (*error)["code"].as_int();
-    return rpc_error_of_status(code, (*error)["message"].as_string()).error;
-  }
+  if (const api::Value* error = message.find("error")) return parse_status(*error).error;
   const api::Value& result = message["result"];
   if (!result.is_object()) return malformed("a message of a watch without a result");
   WatchResponse out;
@@ -236,14 +239,15 @@ RpcError rpc_error_of(int http_status, std::string_view body) {
   const auto value = parse_response_json(body);
   const api::Value* error = value ? value->find("error") : nullptr;
   if (error == nullptr) {
+    // Since etcd 3.6, the body is the gRPC status itself. A proxy's JSON has an HTTP code, if any.
+    const std::int64_t code = value ? (*value)["code"].as_int() : 0;
+    if (code >= 1 && code <= 16) return parse_status(*value);
     const bool overloaded = http_status == 502 || http_status == 503 || http_status == 504;
     return {Error{Code::unavailable, "the endpoint is not an etcd v3 gateway: it returned HTTP " +
                                          std::to_string(http_status)},
             overloaded};
   }
-  if (error->is_object()) {
-    return rpc_error_of_status((*error)["grpc_code"].as_int(), (*error)["message"].as_string());
-  }
+  if (error->is_object()) return parse_status(*error);
   return rpc_error_of_status((*value)["code"].as_int(), error->as_string());
 }
 
@@ -270,7 +274,7 @@ RpcError rpc_error_of_status(std::int64_t code, std::string_view text) {
             "alarm (etcdctl defrag; etcdctl alarm disarm), or raise --quota-backend-bytes")};
   }
   if (contains(text, "invalid auth token") || contains(text, "revision in header is old") ||
-      code == 16) {
+      contains(text, "revision of auth store is old") || code == 16) {
     return {Error{Code::unauthorized, reported}};
   }
   if (contains(text, "user name is empty")) {
