@@ -94,6 +94,7 @@ Result<Entries::Batch> decode_batch(std::string_view bytes) {
 }
 
 bool apply_batch(Entries::Loaded& loaded, Entries::Batch batch) {
+  const Index compacted = loaded.snapshot.index;
   if (batch.state) loaded.state = *batch.state;
   if (batch.snapshot) loaded.snapshot = std::move(*batch.snapshot);
   if (batch.restart) {
@@ -103,8 +104,12 @@ bool apply_batch(Entries::Loaded& loaded, Entries::Batch batch) {
   loaded.committed = std::max(loaded.committed, batch.committed);
   if (batch.first != 0) {
     const Index end = loaded.first + loaded.entries.size();
-    // Earlier entries may have been deleted with an older segment.
-    if (loaded.entries.empty() && !batch.restart && batch.first > loaded.first) {
+    // Earlier entries may have been deleted with an older segment, including some that this batch
+    // replaced.
+    const bool follows_deleted = loaded.entries.empty() && batch.first > loaded.first;
+    const bool replaces_deleted = batch.first < loaded.first && batch.first > compacted;
+    if (!batch.restart && (follows_deleted || replaces_deleted)) {
+      loaded.entries.clear();
       loaded.first = batch.first;
     } else if (batch.first > end || batch.first < loaded.first) {
       return false;
