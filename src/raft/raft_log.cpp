@@ -22,7 +22,39 @@ bool is_empty_state(const Entries::Loaded& loaded) {
   return loaded.state.term == 0 && loaded.snapshot.index == 0 && loaded.entries.empty();
 }
 
+// Fails if records are missing between a database that ends at `revision` and the entries' `tail`.
+Result<void> check_database_age(store::Revision revision, store::Revision expected,
+                                const std::vector<store::Record>& tail) {
+  // Revisions have gaps, so the first retained record alone does not show that any are missing.
+  const bool contiguous = !tail.empty() && tail.front().item->modified <= revision + 1;
+  if (revision < expected && !contiguous) {
+    return make_error(Code::invalid, store::kDamagedDatabase,
+                      "the database is older than the Raft log: it ends at revision " +
+                          std::to_string(revision) + ", but had reached " +
+                          std::to_string(expected));
+  }
+  return {};
+}
+
 }  // namespace
+
+Result<std::vector<store::Record>> read_unapplied_records(const std::string& directory,
+                                                          store::Revision revision,
+                                                          const store::Encryptor* encryptor) {
+  EntriesOptions options;
+  options.directory = directory;
+  SKIFF_TRY(const auto segments, Segments::open(std::move(options), {}));
+  SKIFF_TRY(const Entries::Loaded loaded, segments->load());
+  std::vector<store::Record> tail;
+  for (const Entry& entry : loaded.entries) {
+    if (entry.kind != Entry::Kind::records) continue;
+    SKIFF_TRY(const auto records, decode_records(*entry.data, encryptor));
+    tail.insert(tail.end(), records.begin(), records.end());
+  }
+  SKIFF_CHECK(check_database_age(revision, loaded.snapshot.revision, tail));
+  std::erase_if(tail, [&](const store::Record& r) { return r.item->modified <= revision; });
+  return tail;
+}
 
 RaftLogImpl::RaftLogImpl(Env env, RaftOptions options)
     : env_(env),
@@ -144,15 +176,7 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay_inner(
   const InnerLog::Handle inner = inner_.use();
   const auto recovered = co_await inner->replay(std::move(filter));
   if (!recovered) co_return recovered.error();
-  // Revisions have gaps, so the first retained record alone does not show that any are missing.
-  const Revision expected = disk_.snapshot().revision;
-  const bool contiguous = !tail.empty() && tail.front().item->modified <= recovered->revision + 1;
-  if (recovered->revision < expected && !contiguous) {
-    co_return make_error(Code::invalid, store::kDamagedDatabase,
-                         "the database is older than the Raft log: it ends at revision " +
-                             std::to_string(recovered->revision) + ", but had reached " +
-                             std::to_string(expected));
-  }
+  SKIFF_CO_CHECK(check_database_age(recovered->revision, disk_.snapshot().revision, tail));
   Recovered out = *recovered;
   for (auto& [key, record] : newer) {
     if (record.item->modified <= recovered->revision || record.erase) continue;

@@ -125,6 +125,12 @@ struct EntriesOptions {
 // Opens checksummed segment files and locks the directory. Each batch costs one write and one
 // fdatasync.
 Result<std::unique_ptr<Entries>> open_raft_entries(Env env, EntriesOptions options);
+// Returns, in order, the records in a stopped server's entries that its inner log lacks, which ends
+// at `revision`. Like Start::reset, it includes entries that are not known to be committed, because
+// the stored commit index lags behind acknowledged writes. Fails if records are missing. Blocks.
+Result<std::vector<store::Record>> read_unapplied_records(const std::string& directory,
+                                                          store::Revision revision,
+                                                          const store::Encryptor* encryptor);
 
 // --- The log.
 

@@ -7,6 +7,7 @@
 #include <cstdlib>
 #include <cstring>
 #include <filesystem>
+#include <map>
 
 #include "commands.hpp"
 #include "encrypted_snapshot.hpp"
@@ -22,6 +23,7 @@
 #include "skiff/membership/certificates.hpp"
 #include "skiff/membership/encryption.hpp"
 #include "skiff/membership/trust.hpp"
+#include "skiff/raft/raft.hpp"
 #include "snapshot.hpp"
 #include "snapshot_options.hpp"
 
@@ -100,6 +102,26 @@ Result<process::ServerOptions> options_of(const SnapshotArguments& arguments) {
   return process::parse_server_options(flags);
 }
 
+// After a crash, a Raft member's latest writes are only in its log.
+Result<void> apply_raft_log(ClusterState& state, const std::string& data_dir,
+                            const store::Encryptor* encryptor) {
+  std::error_code ec;
+  if (!fs::exists(data_dir + "/server.json", ec) || !fs::exists(data_dir + "/raft", ec)) return {};
+  SKIFF_TRY(const auto records,
+            raft::read_unapplied_records(data_dir + "/raft", state.revision, encryptor));
+  std::map<std::string, store::Record> latest;
+  for (const store::Record& record : records) {
+    latest.insert_or_assign(record.item->key, record);
+    state.revision = record.item->modified;
+  }
+  std::erase_if(state.records,
+                [&](const store::Record& r) { return latest.contains(r.item->key); });
+  for (const auto& [key, record] : latest) {
+    if (!record.erase) state.records.push_back(record);
+  }
+  return {};
+}
+
 // Saves a snapshot from the database of a stopped server.
 Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments arguments) {
   SKIFF_CO_TRY(const process::ServerOptions options, options_of(arguments));
@@ -107,7 +129,8 @@ Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments arguments) {
   store::SqliteOptions sqlite;
   sqlite.path = arguments.data_dir + "/state.db";
   sqlite.encryptor = encryption->encryptor();
-  SKIFF_CO_TRY(const ClusterState state, co_await read_database(env, std::move(sqlite)));
+  SKIFF_CO_TRY(ClusterState state, co_await read_database(env, std::move(sqlite)));
+  SKIFF_CO_CHECK(apply_raft_log(state, arguments.data_dir, encryption->encryptor().get()));
   store::SnapshotOptions save_options;
   save_options.encryptor = encryption->encryptor();
   if (const auto cluster = cluster_of(arguments.data_dir)) save_options.cluster = *cluster;
