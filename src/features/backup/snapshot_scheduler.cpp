@@ -24,11 +24,11 @@ Result<void> prepare_directory(const SnapshotSchedulerOptions& options,
                                const std::vector<std::string>& names, bool first) {
   const fs::path directory = options.directory;
   std::error_code ec;
-  fs::create_directories(directory, ec);
+  const bool is_new = fs::create_directories(directory, ec);
   if (ec) {
     return errno_error(ec.value(), "failed to create the snapshot directory " + options.directory);
   }
-  fs::permissions(directory, fs::perms::owner_all, ec);
+  if (is_new) fs::permissions(directory, fs::perms::owner_all, ec);
   SKIFF_TRY(std::vector<std::string> created, files::read_created(options.created));
   std::set<std::string> present;
   for (const auto& entry : fs::directory_iterator(directory, ec)) {
