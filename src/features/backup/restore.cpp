@@ -28,6 +28,8 @@ namespace fs = std::filesystem;
 using store::Revision;
 using store::SnapshotInfo;
 
+constexpr Revision kUnknownRevision = -1;  // older than any snapshot
+
 // A snapshot whose checksums were verified.
 struct VerifiedSnapshot {
   SnapshotInfo info;
@@ -54,13 +56,13 @@ bool has_keys(const RestoreRequest& r, const std::string& pki) {
          fs::exists(pki + "/encryption.keys", ec);
 }
 
-// Returns the existing database's last revision, or kRevisionBump if that is unknown. Fails if a
+// Returns the existing database's last revision, or kUnknownRevision if that is unknown. Fails if a
 // server is using the database.
 Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
   const std::string path = r.data_dir + "/state.db";
   std::error_code ec;
   // An empty file would open as a new database, whose revision is unrelated to the lost one.
-  if (fs::file_size(path, ec) == 0 || ec) co_return kRevisionBump;
+  if (fs::file_size(path, ec) == 0 || ec) co_return kUnknownRevision;
   SKIFF_CO_TRY(const process::ServerOptions options, options_of(r, r.data_dir));
   store::SqliteOptions sqlite;
   sqlite.path = path;
@@ -75,12 +77,12 @@ Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
     }
     std::printf("failed to read the existing database (%s); keeping it as a backup\n",
                 log.error().message.c_str());
-    co_return kRevisionBump;
+    co_return kUnknownRevision;
   }
   std::function<void(store::Record)> ignore = [](const store::Record&) {};
   const auto recovered = co_await (*log)->replay(ignore);
   SKIFF_CO_CHECK(co_await (*log)->close());
-  co_return recovered ? recovered->revision : kRevisionBump;
+  co_return recovered ? recovered->revision : kUnknownRevision;
 }
 
 Result<void> check_same_cluster(const SnapshotInfo& info, const RestoreRequest& r) {
@@ -305,8 +307,9 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   store::SqliteOptions sqlite;
   sqlite.path = staged_database;
   sqlite.encryptor = encryptors.for_database;
+  // A database that is older than the snapshot does not show which revisions clients have seen.
   const Revision min_revision =
-      last == kRevisionBump ? verified.info.revision + kRevisionBump : last;
+      last < verified.info.revision ? verified.info.revision + kRevisionBump : last;
   std::vector<store::Record> records = std::move(loaded->records);
   SKIFF_CO_CHECK(co_await build_database(env, std::move(sqlite), std::move(records), min_revision));
   SKIFF_CO_TRY(const std::string backups,
