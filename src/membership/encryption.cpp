@@ -150,13 +150,15 @@ Result<Encryption::Progress> Encryption::read_progress(const std::string& path) 
   p.encrypted_with = (*document)["encryptedWith"].as_string();
   p.kinds = (*document)["kinds"].as_string();
   p.revision = (*document)["revision"].as_int();
+  p.rotating_to = (*document)["rotatingTo"].as_string();
   return p;
 }
 
 Result<void> Encryption::write_progress() const {
-  const api::Value document = api::Value::object({{"encryptedWith", progress_.encrypted_with},
-                                                  {"kinds", progress_.kinds},
-                                                  {"revision", progress_.revision}});
+  api::Value document = api::Value::object({{"encryptedWith", progress_.encrypted_with},
+                                            {"kinds", progress_.kinds},
+                                            {"revision", progress_.revision}});
+  if (!progress_.rotating_to.empty()) document.set("rotatingTo", progress_.rotating_to);
   return files::write_private(progress_path(directory_), api::to_json(document) + "\n");
 }
 
@@ -204,6 +206,11 @@ Task<Result<void>> Encryption::add_key(std::string key, bool encrypt) {
                         "skiff encryption reload"};
   }
   SKIFF_CO_TRY(const auto added, pki::EncryptionKeys::parse(key));
+  // Other servers may encrypt with the key before this one does, so it must not be retired.
+  if (added.ids().front() != encryptor_->keys()->ids().front()) {
+    progress_.rotating_to = added.ids().front();
+    SKIFF_CO_CHECK(write_progress());
+  }
   const pki::EncryptionKeys keys = encryptor_->keys()->with(added, encrypt);
   const std::string directory = directory_;
   const auto write = [&] { return write_keys(directory, keys); };
@@ -233,9 +240,7 @@ api::Value Encryption::status() const {
                                        {"total", total_},
                                        {"done", !needs_rewrite()}});
   out.set("keys", std::move(keys));
-  const bool old_keys_obsolete =
-      !needs_rewrite() && store_ && store_->compacted() >= progress_.revision;
-  out.set("oldKeysNeeded", ids.size() > 1 && !old_keys_obsolete);
+  out.set("oldKeysNeeded", ids.size() > 1 && store_needs_other_keys());
   return out;
 }
 

@@ -38,6 +38,11 @@ bool Encryption::needs_rewrite() const {
          progress_.kinds != resources_;
 }
 
+bool Encryption::store_needs_other_keys() const {
+  return needs_rewrite() || !progress_.rotating_to.empty() || !store_ ||
+         store_->compacted() < progress_.revision;
+}
+
 void Encryption::start(TaskGroup& group, store::Store& store,
                        std::function<bool()> old_keys_unused) {
   group_ = &group;
@@ -109,7 +114,10 @@ Task<void> Encryption::rewrite() {
         if (more) co_await env_.clock->sleep_for(succeeded ? kPageDelay : kRewriteRetryDelay);
       }
     }
-    progress_ = {id, resources_, store_->revision()};
+    progress_.encrypted_with = id;
+    progress_.kinds = resources_;
+    progress_.revision = store_->revision();
+    if (progress_.rotating_to == id) progress_.rotating_to.clear();
     if (const auto ok = write_progress(); !ok) {
       log::warn("membership", "failed to save re-encryption progress", {{"error", ok.error()}});
     }
@@ -123,8 +131,7 @@ Task<void> Encryption::rewrite() {
 // Removes generated keys once no readable data is encrypted with them.
 Task<void> Encryption::retire_old_keys() {
   for (;;) {
-    const bool old_keys_obsolete =
-        !needs_rewrite() && store_->compacted() >= progress_.revision && old_keys_unused_();
+    const bool old_keys_obsolete = !store_needs_other_keys() && old_keys_unused_();
     if (old_keys_obsolete || encryptor_->keys()->size() < 2) break;
     co_await env_.clock->sleep_for(kRetireCheckPeriod);
   }

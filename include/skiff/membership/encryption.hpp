@@ -83,12 +83,14 @@ class Encryption {
     std::string encrypted_with;    // the key that all covered objects on this disk use
     std::string kinds;             // the resources covered at that time
     store::Revision revision = 0;  // revision at which re-encryption finished
+    std::string rotating_to;       // the last key added, until all objects use it
   };
   Encryption(Env env, const process::ServerOptions& options, Source source,
              std::shared_ptr<KeyEncryptor> encryptor, Progress progress);
   static Result<Progress> read_progress(const std::string& path);
   Result<void> write_progress() const;
   bool needs_rewrite() const;
+  bool store_needs_other_keys() const;
   void schedule_rewrite();
   Task<void> rewrite();
   Task<bool> rewrite_page(std::string prefix, std::string* from);
