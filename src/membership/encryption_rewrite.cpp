@@ -44,7 +44,7 @@ bool Encryption::store_needs_other_keys() const {
 }
 
 void Encryption::start(TaskGroup& group, store::Store& store,
-                       std::function<bool()> old_keys_unused) {
+                       std::function<bool(store::Revision)> old_keys_unused) {
   group_ = &group;
   store_ = &store;
   old_keys_unused_ = std::move(old_keys_unused);
@@ -131,7 +131,8 @@ Task<void> Encryption::rewrite() {
 // Removes generated keys once no readable data is encrypted with them.
 Task<void> Encryption::retire_old_keys() {
   for (;;) {
-    const bool old_keys_obsolete = !store_needs_other_keys() && old_keys_unused_();
+    const bool old_keys_obsolete =
+        !store_needs_other_keys() && old_keys_unused_(progress_.revision);
     if (old_keys_obsolete || encryptor_->keys()->size() < 2) break;
     co_await env_.clock->sleep_for(kRetireCheckPeriod);
   }

@@ -457,6 +457,7 @@ RaftStatus RaftLogImpl::status() const {
   }
   out.term = core_.term();
   out.leader = core_.leader();
+  out.first = entries_.first();
   out.last = core_.last();
   out.committed = core_.committed();
   out.applied = applied_;

@@ -403,7 +403,9 @@ class Server {
     supervise(env_, "cluster-version", core_tasks_,
               [this](TaskGroup& group) { group.spawn("cluster version", watch_version()); });
     supervise(env_, "encryption", core_tasks_, [this](TaskGroup& group) {
-      encryption_->start(group, *store_, [this] { return membership_->old_entries_compacted(); });
+      encryption_->start(group, *store_, [this](store::Revision revision) {
+        return membership_->old_entries_compacted(revision);
+      });
     });
     supervise(env_, "certificates", core_tasks_, [this](TaskGroup& group) {
       group.spawn("certificates",

@@ -66,8 +66,10 @@ class Encryption {
   std::string keys_for_snapshot() const;
 
   // Starts re-encrypting the objects in `store`, which must outlive `group`. `old_keys_unused`
-  // reports that nothing outside the store's history (Raft entries) needs older keys.
-  void start(TaskGroup& group, store::Store& store, std::function<bool()> old_keys_unused);
+  // reports that nothing outside the store's history (Raft entries) needs the keys that were used
+  // up to a revision.
+  void start(TaskGroup& group, store::Store& store,
+             std::function<bool(store::Revision)> old_keys_unused);
 
   // Reloads the keys from the file or command. Fails with conflict if a key still in use is
   // missing.
@@ -106,7 +108,7 @@ class Encryption {
   Progress progress_;
   TaskGroup* group_ = nullptr;
   store::Store* store_ = nullptr;
-  std::function<bool()> old_keys_unused_;
+  std::function<bool(store::Revision)> old_keys_unused_;
   bool rewriting_ = false;
   bool rewrite_pending_ = false;
   bool retiring_ = false;

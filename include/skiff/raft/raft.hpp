@@ -214,7 +214,8 @@ struct RaftStatus {
   std::uint64_t cluster = 0;
   std::string state;  // leader, follower, candidate, joining, removed or stopped
   Term term = 0;
-  Id leader = 0;  // 0: not known
+  Id leader = 0;    // 0: not known
+  Index first = 0;  // of the retained entries
   Index last = 0;
   Index committed = 0;
   Index applied = 0;

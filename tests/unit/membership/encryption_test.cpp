@@ -147,7 +147,7 @@ TEST_CASE("key rotation re-encrypts all covered objects and retires the old key"
   bool compacted = false;
   {
     Tasks tasks(loop);
-    encryption->start(tasks.group, *store, [&] { return compacted; });
+    encryption->start(tasks.group, *store, [&](store::Revision) { return compacted; });
     loop.run(5s);
     CHECK(encryption->status()["done"].as_bool());
     const std::string first = encryption->status()["encrypting"].as_string();
@@ -195,7 +195,7 @@ TEST_CASE("a key that is not active yet is not retired, even after a restart") {
     REQUIRE(ok(opened));
     const std::unique_ptr<Encryption> encryption = std::move(*opened);
     Tasks tasks(loop);
-    encryption->start(tasks.group, *store, [] { return true; });
+    encryption->start(tasks.group, *store, [](store::Revision) { return true; });
     loop.run(5s);
     if (!restarted) {
       REQUIRE(ok(finish(loop, store->compact(store->revision()))));
@@ -221,7 +221,7 @@ TEST_CASE("reloading the key file never drops a key that is still needed") {
   const std::unique_ptr<Encryption> encryption = std::move(*opened);
   {
     Tasks tasks(loop);
-    encryption->start(tasks.group, *store, [] { return true; });
+    encryption->start(tasks.group, *store, [](store::Revision) { return true; });
     loop.run(5s);
     const auto refused = finish(loop, encryption->add_key(b, true));
     REQUIRE_FALSE(refused.has_value());
