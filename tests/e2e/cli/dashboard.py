@@ -10,6 +10,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import unittest.mock
 
 import harness
 from harness import Cluster, check, skip, wait_for
@@ -167,10 +168,10 @@ spec: {home: Lisbon}
 class Open:
     """Runs `skiff open` as an interactive user would."""
 
-    def __init__(self, cluster, *flags, env=None):
+    def __init__(self, cluster, *flags, env=None, browser=False):
         selection = [] if env else ["--kubeconfig", str(cluster.kubeconfig)]
         self.process = subprocess.Popen(
-            [cluster.skiff, "open", "--no-browser", *selection, *flags],
+            [cluster.skiff, "open", *([] if browser else ["--no-browser"]), *selection, *flags],
             env=env,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
@@ -266,6 +267,49 @@ def hostile(cluster, page):
 
     refused = cluster.skiff_command("open", "--address", "0.0.0.0", "--kubeconfig", str(cluster.kubeconfig), ok=False)
     check(refused.returncode == 1 and "must be a loopback address" in refused.stderr, refused.stderr)
+
+
+def browser_link_is_for_its_user(cluster):
+    """Every user can read the arguments of xdg-open."""
+
+    def log_in(key, uid):
+        os.seteuid(uid)
+        try:
+            return page.ask("/page/session", "POST", json.dumps({"key": key}))[0]
+        finally:
+            os.seteuid(0)
+
+    with tempfile.TemporaryDirectory() as directory:
+        opener, link = pathlib.Path(directory, "xdg-open"), pathlib.Path(directory, "link")
+        opener.write_text(f'#!/bin/sh\necho "$1" > {link}\n')
+        opener.chmod(0o755)
+        link.touch()
+        with unittest.mock.patch.dict(os.environ, DISPLAY=":0", PATH=f"{directory}:{os.environ['PATH']}"):
+            page = Open(cluster, browser=True)
+        try:
+            key = wait_for("xdg-open", link.read_text).strip().partition("#key=")[2]
+            check(log_in(key, 65534) == 401, "another user logged in with the browser's link")
+            check(log_in(key, 0) == 200, "the browser's link")
+            check(log_in(page.key, 65534) == 200, "the printed link, as through another account's SSH tunnel")
+        finally:
+            page.end()
+
+
+def undo_finds_later_crds(cluster, page):
+    token = json.loads(page.ask("/page/session", "POST", json.dumps({"key": page.key}))[2])["token"]
+
+    def undo(created):
+        body = {"namespace": "later", "revision": int(created["metadata"]["resourceVersion"]), "dryRun": True}
+        status, _, text = page.ask("/page/undo", "POST", json.dumps(body), Authorization="Bearer " + token)
+        check(status == 200, text)
+        return json.loads(text)["text"]
+
+    undo(cluster.json("create", "namespace", "later"))
+    cluster.kubectl("apply", "-f", "-", stdin=APPS.split("---")[-1].replace("boat", "widget").replace("Boat", "Widget"))
+    widget = "apiVersion: harbor.example/v1\nkind: Widget\nmetadata: {name: sample, namespace: later}"
+    created = wait_for("the CRD", lambda: cluster.kubectl("create", "-f", "-", "-ojson", stdin=widget, ok=False).stdout)
+    cluster.kubectl("delete", "-f", "-", stdin=widget)
+    check("sample" in undo(json.loads(created)), "the undo omits the custom resource")
 
 
 def browse(link, *only):
@@ -391,13 +435,14 @@ def main():
         for words in ("create namespace gone", "create configmap kept -n gone", "delete namespace gone"):
             cluster.kubectl(*words.split())
         install_chart(cluster)
-        for part in (hostile, flows):
+        for part in (hostile, flows, undo_finds_later_crds):
             page = Open(cluster)
             try:
                 part(cluster, page)
             finally:
                 page.end()
         restricted_user(cluster)
+        browser_link_is_for_its_user(cluster)
     finally:
         cluster.remove()
     local_clusters()

@@ -135,6 +135,7 @@ describe cronjob yearly
 patch cm settings -p {"data":{"c":"3"}}
 patch cm settings --type=merge -p {"data":{"c":null}}
 patch cm settings --type=json -p [{"op":"add","path":"/data/d","value":"4"}]
+patch cm settings --type=json -p [{"op":"add","path":"/data/e","value":"5"}] --dry-run=client -o jsonpath={.data.e}
 create configmap made --from-literal=x=1 --from-literal=y=a,b
 create configmap made --from-literal=x=1
 create secret generic hidden --from-literal=pass=word
@@ -303,5 +304,35 @@ def dependents_are_deleted_only_on_request():
     )
 
 
-STEPS = [start, output_matches_kubectl, a_short_command_is_no_failure, dependents_are_deleted_only_on_request]
+def built_in_kinds_win_over_custom_ones():
+    crd = WEB.split("---")[2].replace("boat", "service").replace("Boat", "Service").replace("[bt]", "[ksvc]")
+    cluster.kubectl("apply", "-f", "-", stdin=crd)
+    wait_for("discovery", lambda: run([cluster.skiff, "kubectl"], "default", "get ksvc", "")[0] == 0)
+    result = run([cluster.skiff, "kubectl"], "default", "get services,boats -o name", "")
+    check("service/kubernetes" in result[1], str(result))
+
+
+def an_empty_type_is_refused():
+    for words in ["explain", ""], ["explain", ".spec"], ["logs", "/a"]:
+        result = run([cluster.skiff, "kubectl", *words], "default", "", "")
+        check(result[0] == 1 and "resource type" in result[2], str(result))
+
+
+def delete_times_out():
+    for name in "held-a", "held-b":
+        metadata = {"name": name, "namespace": "ours00", "finalizers": ["example.com/hold"]}
+        cluster.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
+    code, out, errors = run([cluster.skiff, "kubectl"], "ours00", "delete cm held-a held-b --timeout=200ms", "")
+    check(code == 1 and out.count("deleted") == 2 and "timed out" in errors, out + errors)
+
+
+STEPS = [
+    start,
+    output_matches_kubectl,
+    a_short_command_is_no_failure,
+    dependents_are_deleted_only_on_request,
+    built_in_kinds_win_over_custom_ones,
+    an_empty_type_is_refused,
+    delete_times_out,
+]
 raise SystemExit(harness.run_steps("kubectl verbs", STEPS, cluster))

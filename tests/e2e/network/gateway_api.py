@@ -10,7 +10,7 @@ import sys
 import time
 
 from harness import Cluster, busybox_pod, check, enter_namespace, fetch_kubectl, run_steps, wait_for
-from ingress_fixtures import client_context, ingress, issue, request, resource, secret, serve, service
+from ingress_fixtures import Backend, client_context, ingress, issue, request, resource, secret, serve, service
 
 NODE, FIRST, SECOND = "192.0.2.2", "192.0.2.10", "192.0.2.11"
 CA = [{"group": "", "kind": "ConfigMap", "name": "ca"}]
@@ -209,6 +209,18 @@ def backends_are_verified():
     wait_for("a backend with another name", lambda: get(NODE, 81, "b") == {"status": 503})
 
 
+def a_closing_port_does_not_delay_configuration():
+    cluster.apply(gateway("moving", {"port": 8301, "protocol": "HTTP"}), route("moving", "moving", "echo"))
+    wait_for("the first port", lambda: get(NODE, 8301, "moving").get("address"))
+    with contextlib.closing(http.client.HTTPConnection(NODE, 8301, timeout=60)) as held:
+        held.request("GET", "/hold")
+        check(Backend.holding.wait(30), "the request did not reach the backend")
+        cluster.apply(gateway("moving", {"port": 8302, "protocol": "HTTP"}))
+        wait_for("the second port", lambda: get(NODE, 8302, "moving").get("address"))
+        Backend.release.set()
+        check(held.getresponse().status == 200, "the request on the closed port failed")
+
+
 def invalid_objects_are_refused():
     def rule(kind="HTTPRoute", **fields):
         return api(kind, "x", rules=[fields])
@@ -248,6 +260,7 @@ steps = [
     tls_routes_share_a_port_with_https,
     client_certificates_are_verified,
     backends_are_verified,
+    a_closing_port_does_not_delay_configuration,
     invalid_objects_are_refused,
 ]
 sys.exit(run_steps("gateway_api", steps, cluster))

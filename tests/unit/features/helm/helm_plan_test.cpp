@@ -2,10 +2,13 @@
 
 #include <catch2/catch_test_macros.hpp>
 
+#include "helm.hpp"
 #include "helm_kinds.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
+#include "support/fake_client.hpp"
+#include "support/loop.hpp"
 
 namespace skiff::helm::helm_plan_test {
 namespace {
@@ -161,6 +164,66 @@ TEST_CASE("the Helm CRDs are valid") {
   REQUIRE(all.size() == 2);
   CHECK(all[0]["spec"]["names"]["kind"].as_string() == "HelmChart");
   CHECK(all[1]["spec"]["names"]["kind"].as_string() == "HelmChartConfig");
+}
+
+// Fails every GET of a Secret.
+struct UnreadableSecrets final : client::Client {
+  using Ref = client::Ref;
+  using Reply = Task<Result<api::ObjectPtr>>;
+  explicit UnreadableSecrets(Env env) : fake(env) {}
+
+  Reply fail() {
+    ++failures;
+    co_return unavailable("no leader");
+  }
+  Reply get(Ref r) override {
+    if (r.resource == "secrets") return fail();
+    return fake.get(r);
+  }
+  Task<Result<client::List>> list(Ref r, client::ListOptions o) override { return fake.list(r, o); }
+  Task<Result<std::unique_ptr<client::WatchStream>>> watch(Ref r, client::ListOptions o) override {
+    return fake.watch(r, o);
+  }
+  Reply create(Ref r, Value v, client::WriteOptions o) override { return fake.create(r, v, o); }
+  Reply update(Ref r, Value v, client::WriteOptions o) override { return fake.update(r, v, o); }
+  Reply patch(Ref r, api::PatchType t, Value v, client::WriteOptions o) override {
+    return fake.patch(r, t, v, o);
+  }
+  Reply remove(Ref r, client::DeleteOptions o) override {
+    ++removals;
+    return fake.remove(r, o);
+  }
+  Task<std::vector<Result<api::ObjectPtr>>> batch(std::vector<client::Write> writes) override {
+    return fake.batch(std::move(writes));
+  }
+
+  test::FakeClient fake;
+  int failures = 0;
+  int removals = 0;
+};
+
+TEST_CASE("a failure to read a values Secret does not replace the Job") {
+  test::Loop loop;
+  UnreadableSecrets server(loop.env);
+  const client::Ref charts{"helm.cattle.io", "v1", "helmcharts", "kube-system", "", ""};
+  const auto web = chart("  chart: web\n  valuesSecrets: [{name: extra, keys: [a]}]\n");
+  REQUIRE(server.fake.create_now(charts, web->root()).has_value());
+  HelmSecrets secrets;
+  secrets.emplace_back(
+      api::Object::make(*api::parse_yaml("metadata: {name: extra}\ndata: {a: e30=}")));
+  const HelmJobPlan plan = plan_install(*web, kNoConfig, secrets, kSettings);
+  const client::Ref jobs = client::resources::kJobs.in("kube-system");
+  REQUIRE(server.fake.create_now(jobs, plan.job.json()).has_value());
+
+  client::InformerFactory informers(loop.env, server);
+  client::EventRecorder events(loop.env, server, "helm");
+  const auto controller = make_helm_controller({loop.env, &server, &informers, &events}, kSettings);
+  test::Tasks tasks(loop);
+  controller->start(tasks.group);
+  informers.start(tasks.group);
+  loop.run(10s);
+  CHECK(server.failures > 0);
+  CHECK(server.removals == 0);
 }
 
 }  // namespace

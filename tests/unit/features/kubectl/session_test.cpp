@@ -46,6 +46,8 @@ TEST_CASE("resource arguments are parsed") {
       {{"po,svc", "a"}, "pods/a services/a"},
       {{"deployment/web", "svc/web"}, "deployments.apps/web services/web"},
       {{"events"}, "events"},
+      {{""}, "the server doesn't have a resource type \"\""},
+      {{"/a"}, "the server doesn't have a resource type \"\""},
       {{"gizmos"}, "the server doesn't have a resource type \"gizmos\""},
       {{"deployments.batch"}, "the server doesn't have a resource type \"deployments.batch\""},
   };

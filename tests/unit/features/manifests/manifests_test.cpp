@@ -316,6 +316,18 @@ TEST_CASE("an object recreated by a user is not pruned") {
   CHECK(b.value("one") == "mine");
 }
 
+TEST_CASE("manifests are applied after the Addon CRD was deleted") {
+  Fixture b;
+  b.write("a.yaml", config_map("one", "1"));
+  REQUIRE(b.sync_files());
+  const auto crd = client::resources::kCustomResourceDefinitions.at("", "addons.k3s.cattle.io");
+  REQUIRE(b.cluster.run(b.cluster.client().remove(crd, {})).has_value());
+  b.cluster.advance(1min);
+  b.write("a.yaml", config_map("one", "2"));
+  REQUIRE(b.sync_files());
+  CHECK(b.value("one") == "2");
+}
+
 TEST_CASE("manifests are read document by document") {
   const auto list = parse_manifest(
       "kind: List\napiVersion: v1\nitems:\n- {apiVersion: v1, kind: Pod, metadata: {name: p, uid: "
