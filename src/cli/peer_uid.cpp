@@ -2,18 +2,26 @@
 
 #include <arpa/inet.h>
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <fstream>
 
 #include "skiff/base/text.hpp"
+#include "skiff/cli/local_user.hpp"
 
 namespace skiff::cli {
 
 std::optional<uid_t> peer_uid(const http::ConnectionInfo& c) {
   const auto endpoint = [](const std::string& address, std::uint16_t port) {
+    if (in6_addr v6{}; ::inet_pton(AF_INET6, address.c_str(), &v6) == 1) {
+      const auto& words = v6.s6_addr32;
+      return fmt::format("{:08X}{:08X}{:08X}{:08X}:{:04X}", words[0], words[1], words[2], words[3],
+                         port);
+    }
     return fmt::format("{:08X}:{:04X}", ::inet_addr(address.c_str()), port);
   };
-  const std::string mapped = fmt::format("{:016X}{:08X}", 0, htonl(0xffff));
+  const bool is_v6 = c.peer_address.find(':') != std::string::npos;
+  const std::string mapped = is_v6 ? std::string() : fmt::format("{:016X}{:08X}", 0, htonl(0xffff));
   for (const auto& [path, prefix] :
        {std::pair("/proc/net/tcp", ""), {"/proc/net/tcp6", mapped.c_str()}}) {
     // Only established sockets (01): closed ones are listed as root's.
@@ -27,6 +35,14 @@ std::optional<uid_t> peer_uid(const http::ConnectionInfo& c) {
     }
   }
   return std::nullopt;
+}
+
+bool is_own_connection(const http::ConnectionInfo& connection) {
+  const std::optional<uid_t> uid = peer_uid(connection);
+  if (!uid) return false;
+  if (*uid == 0 || *uid == ::geteuid()) return true;
+  const auto invoker = sudo_user();
+  return invoker && *uid == invoker->uid;
 }
 
 }  // namespace skiff::cli

@@ -9,7 +9,11 @@
 
 namespace skiff::cli {
 
-// The UID that owns the client's end of an IPv4 loopback connection; see proc_net(5). Blocks.
+// The UID that owns the client's end of a loopback connection; see proc_net(5). Blocks.
 std::optional<uid_t> peer_uid(const http::ConnectionInfo& connection);
+
+// Whether the client is known to be this process's user, the user who invoked sudo, or root.
+// Blocks.
+bool is_own_connection(const http::ConnectionInfo& connection);
 
 }  // namespace skiff::cli

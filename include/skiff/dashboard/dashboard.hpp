@@ -42,7 +42,8 @@ class Dashboard final : private http::Handler {
   // Fails with bad_request if the address is reachable from other machines.
   Result<void> listen();
   // Returns a single-use login link, valid for kLinkTtl. Earlier unused links remain valid.
-  std::string new_link();
+  // With `owner_only`, it works only on a connection that cli::is_own_connection() accepts.
+  std::string new_link(bool owner_only = false);
   Task<void> stop();
 
   static constexpr Duration kLinkTtl = 10min;

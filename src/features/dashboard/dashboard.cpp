@@ -8,6 +8,7 @@
 #include "request_checks.hpp"
 #include "sessions.hpp"
 #include "skiff/api/editors/meta.hpp"
+#include "skiff/cli/peer_uid.hpp"
 #include "skiff/http/websocket.hpp"
 
 namespace skiff::dashboard {
@@ -108,7 +109,11 @@ struct Dashboard::Impl {
     }
     SKIFF_CO_TRY(Value query, api::parse_json(request.body));
     if (name == "session") {
-      SKIFF_CO_TRY(const std::string token, sessions.begin(query["key"].as_string()));
+      auto identify = [connection = *request.connection] {
+        return cli::is_own_connection(connection);
+      };
+      const bool from_owner = co_await env.blocking->run(std::move(identify));
+      SKIFF_CO_TRY(const std::string token, sessions.begin(query["key"].as_string(), from_owner));
       co_return Value::object({{"token", token}});
     }
     if (!sessions.is_valid(token_of(request.headers))) co_return no_session();
@@ -149,12 +154,12 @@ Result<void> Dashboard::listen() {
   return impl_->server->listen();
 }
 
-std::string Dashboard::new_link() {
+std::string Dashboard::new_link(bool owner_only) {
   const std::string& address = impl_->options.address;
   const bool v6 = address.find(':') != std::string::npos;
   // The URL fragment stays in the browser: it appears in no request, log or Referer.
   return "http://" + (v6 ? "[" + address + "]" : address) + ":" +
-         std::to_string(impl_->server->port()) + "/#key=" + impl_->sessions.new_key();
+         std::to_string(impl_->server->port()) + "/#key=" + impl_->sessions.new_key(owner_only);
 }
 
 Task<void> Dashboard::stop() { co_await impl_->server->stop(0s); }

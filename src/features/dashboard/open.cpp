@@ -288,7 +288,9 @@ Task<Result<void>> serve(Env env, OpenArguments arguments) {
   const bool terminal = ::isatty(STDIN_FILENO) != 0;
   std::printf("%sCtrl-C stops the dashboard.\n", terminal ? "Enter prints a new link, " : "");
   std::fflush(stdout);
-  if (!arguments.no_browser) start_browser(link);
+  // Other users can read the browser's arguments. The printed link is secret, and must also work
+  // where the client's user is different or unknown, as through a tunnel or from a WSL host.
+  if (!arguments.no_browser) start_browser(first->server->new_link(/*owner_only=*/true));
   TaskGroup tasks(env.executor);
   if (terminal) tasks.spawn("more links", print_links_on_enter(env, first->server.get()));
   asio::signal_set signals(env.executor, SIGINT, SIGTERM);

@@ -1,10 +1,7 @@
 #include "open_forwards.hpp"
 
-#include <unistd.h>
-
 #include <cstdio>
 
-#include "skiff/cli/local_user.hpp"
 #include "skiff/cli/peer_uid.hpp"
 
 namespace skiff::dashboard {
@@ -93,10 +90,9 @@ Task<void> PortForwards::serve(asio::ip::tcp::socket socket, kubectl::ForwardTar
   connection.peer_port = peer.port();
   connection.local_address = local.address().to_string();
   connection.local_port = local.port();
-  auto identify = [connection] { return cli::peer_uid(connection); };
-  const std::optional<uid_t> uid = co_await env_.blocking->run(std::move(identify));
-  const auto invoker = cli::sudo_user();
-  if (!uid || (*uid != 0 && *uid != ::geteuid() && !(invoker && *uid == invoker->uid))) co_return;
+  auto identify = [connection] { return cli::is_own_connection(connection); };
+  const bool from_owner = co_await env_.blocking->run(std::move(identify));
+  if (!from_owner) co_return;
   auto forwarding = kubectl::forward_connection(env_, client_->access(), target, std::move(socket));
   const Result<void> result = co_await std::move(forwarding);
   if (result) co_return;

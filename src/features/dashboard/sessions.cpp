@@ -17,14 +17,14 @@ std::string Sessions::random_secret() {
   return out;
 }
 
-std::string Sessions::new_key() {
+std::string Sessions::new_key(bool owner_only) {
   const TimePoint now = env_.clock->now();
   std::erase_if(keys_, [&](const Key& key) { return key.expiry <= now; });
-  keys_.push_back({random_secret(), now + link_ttl_});
+  keys_.push_back({random_secret(), now + link_ttl_, owner_only});
   return keys_.back().text;
 }
 
-Result<std::string> Sessions::begin(std::string_view key) {
+Result<std::string> Sessions::begin(std::string_view key, bool from_owner) {
   const TimePoint now = env_.clock->now();
   const auto found = std::find_if(keys_.begin(), keys_.end(), [&](const Key& known) {
     return known.expiry > now && secrets_equal(known.text, key);
@@ -32,6 +32,10 @@ Result<std::string> Sessions::begin(std::string_view key) {
   if (found == keys_.end()) {
     return Error{Code::unauthorized,
                  "this link was already used or has expired; run skiff open for a new one"};
+  }
+  if (found->owner_only && !from_owner) {
+    return Error{Code::unauthorized,
+                 "failed to verify the browser's user; use the link that skiff open printed"};
   }
   keys_.erase(found);
   tokens_.push_back(random_secret());

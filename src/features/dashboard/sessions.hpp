@@ -13,16 +13,17 @@ class Sessions {
   Sessions(Env env, Duration link_ttl) : env_(env), link_ttl_(link_ttl) {}
 
   // A new key: 256 random bits as 64 hexadecimal digits, as tokens are.
-  std::string new_key();
+  std::string new_key(bool owner_only = false);
   // Consumes `key` and returns a new session token. Fails with unauthorized if it is unknown, used
-  // or expired.
-  Result<std::string> begin(std::string_view key);
+  // or expired. Only a request `from_owner` can consume an `owner_only` key.
+  Result<std::string> begin(std::string_view key, bool from_owner = false);
   bool is_valid(std::string_view token) const noexcept;
 
  private:
   struct Key {
     std::string text;
     TimePoint expiry;
+    bool owner_only = false;
   };
   std::string random_secret();
 
