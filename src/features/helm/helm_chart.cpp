@@ -76,7 +76,7 @@ class HelmController final : public controllers::LoopController {
  private:
   Task<void> start_when_served(TaskGroup* group);
   Task<Result<void>> create_crds();
-  Task<HelmSecrets> secrets_of(const api::Object* chart, HelmChartConfig config);
+  Task<Result<HelmSecrets>> secrets_of(const api::Object* chart, HelmChartConfig config);
   Task<Result<ObjectPtr>> with_static_content(ObjectPtr chart);
   Task<Result<Outcome>> install(ObjectPtr chart);
   Task<Result<Outcome>> uninstall(ObjectPtr chart);
@@ -142,12 +142,14 @@ Task<Result<Outcome>> HelmController::reconcile(NamespacedName key) {
   co_return co_await install(chart);
 }
 
-Task<HelmSecrets> HelmController::secrets_of(const api::Object* chart, HelmChartConfig config) {
+Task<Result<HelmSecrets>> HelmController::secrets_of(const api::Object* chart,
+                                                     HelmChartConfig config) {
   HelmSecrets out;
   const std::vector<std::string> names = helm_watched_secrets(view_of(*chart), config);
   for (const std::string& name : names) {
     const Ref at = resources::kSecrets.at(chart->ns(), name);
     const auto secret = co_await context_.client->get(at);
+    if (!secret && secret.error().code != Code::not_found) co_return secret.error();
     if (secret) out.emplace_back(*secret);
   }
   co_return out;
@@ -174,7 +176,7 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
   Outcome outcome;
   const Ptr<HelmChartConfig> config(configs_.get(chart->key()));
   const HelmChartConfig overrides = *config;
-  const HelmSecrets secrets = co_await secrets_of(chart.get(), overrides);
+  SKIFF_CO_TRY(const HelmSecrets secrets, co_await secrets_of(chart.get(), overrides));
   const Result<ObjectPtr> resolved = co_await with_static_content(chart);
   if (!resolved) {
     event(*chart, "Warning", "ChartUnavailable", resolved.error().message);
