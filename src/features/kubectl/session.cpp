@@ -41,9 +41,6 @@ bool matches_type_name(const Resource& r, const std::string& type_name) {
 
 const Resource* resolve_kind(const std::string& type_name) {
   const Resource* found = nullptr;
-  for (const Resource& r : discovered_kinds()) {
-    if (matches_type_name(r, type_name)) return &r;
-  }
   for (const Resource& r : api::resources()) {
     if (!matches_type_name(r, type_name)) continue;
     // If two groups serve one kind, prefer its storage group.
@@ -52,7 +49,11 @@ const Resource* resolve_kind(const std::string& type_name) {
       found = &r;
     }
   }
-  return found;
+  if (found != nullptr) return found;
+  for (const Resource& r : discovered_kinds()) {
+    if (matches_type_name(r, type_name)) return &r;
+  }
+  return nullptr;
 }
 
 Result<void> add_resources(const std::string& list, const std::string& name,
