@@ -2,11 +2,11 @@
 // features use it for commands that name objects as kubectl does.
 #pragma once
 
-#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
 #include <optional>
+#include <span>
 #include <string>
 #include <vector>
 
@@ -86,6 +86,8 @@ struct NamedResource {
   std::string ns = "";  // of an object from a file; "" for the session's
 };
 
+struct StringPool;
+
 class Session {
  public:
   Session(Env env, client::ClusterAccess access, Request request);
@@ -95,6 +97,10 @@ class Session {
   Request request;
   std::string ns;
   bool failed = false;  // set by report_error()
+  // The server's kinds that are not built in, and the strings that they point to. Both are set
+  // once, by discover_kinds().
+  std::vector<api::Resource> discovered_kinds;
+  std::shared_ptr<const StringPool> discovered_strings;
 
   // Prints an error after which the command continues, and makes its exit code nonzero.
   void report_error(const Error& error);
@@ -108,7 +114,8 @@ class Session {
 inline constexpr ErrorReason kUnknownResourceType{"UnknownResourceType"};
 // "deploy", "deployments.apps", "deployment/web", "po,svc", "all". Fails with bad_request and
 // kubectl's message.
-Result<std::vector<NamedResource>> parse_names(const std::vector<std::string>& arguments);
+Result<std::vector<NamedResource>> parse_names(const std::vector<std::string>& arguments,
+                                               std::span<const api::Resource> discovered = {});
 // The same, with API discovery for types that are not built in.
 Task<Result<std::vector<NamedResource>>> find_names(Session* session,
                                                     std::vector<std::string> arguments);
@@ -121,14 +128,12 @@ Result<std::vector<api::Value>> read_manifests(const std::vector<std::string>& f
 Task<Result<std::vector<api::Value>>> find_manifests(Session* session);
 // The objects that -f or the positional arguments name.
 Task<Result<std::vector<NamedResource>>> find_requested(Session* session);
-const api::Resource* resource_of(const api::Value& object);
+const api::Resource* resource_of(const Session& session, const api::Value& object);
 // Returns a reference to `object` in its own namespace, or else in the session's.
 client::Ref ref_for(const Session& session, const api::Resource& resource,
                     const api::Value& object);
 
-// Kinds found by discovery (discover_kinds), with static lifetime.
-const std::deque<api::Resource>& discovered_kinds();
-// Runs API discovery, once per process.
+// Runs API discovery, unless it has already succeeded in this session.
 Task<Result<void>> discover_kinds(Session* session);
 
 // An object that a command acts on.

@@ -39,7 +39,6 @@ Task<Result<int>> run_undo(Session* session, UndoOptions options);
 
 // The one object that TYPE NAME or TYPE/NAME in `arguments` names; with `allow_type_only` also
 // TYPE.
-Result<NamedResource> parse_single_name(const std::vector<std::string>& arguments,
-                                        bool allow_type_only);
+Result<NamedResource> single_name(const std::vector<NamedResource>& names, bool allow_type_only);
 
 }  // namespace skiff::history

@@ -258,9 +258,7 @@ int undo_main(std::vector<std::string> args, ClusterResolver resolver) {
   return kubectl::run_verb(std::move(request), [&](Session* s) { return run_undo(s, options); });
 }
 
-Result<NamedResource> parse_single_name(const std::vector<std::string>& arguments,
-                                        bool allow_type_only) {
-  SKIFF_TRY(const std::vector<NamedResource> names, kubectl::parse_names(arguments));
+Result<NamedResource> single_name(const std::vector<NamedResource>& names, bool allow_type_only) {
   const bool is_single = names.size() == 1 && (allow_type_only || !names[0].name.empty());
   if (!is_single) return Error{Code::bad_request, "specify one object: TYPE NAME or TYPE/NAME"};
   return names[0];
@@ -276,8 +274,8 @@ Task<Result<int>> run_history(Session* s, HistoryOptions options) {
   if (options.limit < 0) co_return Error{Code::bad_request, "--limit: expected 0 or more"};
   NamedResource named;
   if (!r.arguments.empty()) {
-    SKIFF_CO_CHECK(co_await find_names(s, r.arguments));  // discovers custom resources
-    SKIFF_CO_TRY(named, parse_single_name(r.arguments, true));
+    SKIFF_CO_TRY(const auto names, co_await find_names(s, r.arguments));
+    SKIFF_CO_TRY(named, single_name(names, true));
   }
   std::optional<WallTime> since;
   if (!options.since.empty()) {

@@ -77,7 +77,7 @@ Task<Result<History>> fetch_history(Session* s, NamedResource named, HistoryPage
     c.verb = v["verb"].as_string();
     c.resource = api::find_resource(v["group"].as_string(), v["version"].as_string(),
                                     v["resource"].as_string());
-    for (const api::Resource& r : kubectl::discovered_kinds()) {
+    for (const api::Resource& r : s->discovered_kinds) {
       const bool same = r.is(v["group"].as_string(), v["resource"].as_string());
       if (c.resource == nullptr && same) c.resource = &r;
     }

@@ -30,7 +30,7 @@ void rename_managed_owner(api::Value& object, const std::string& from, const std
 // a line for the report, or "" if the reference is there.
 Task<Result<std::string>> add_owner(Session* s, const ResourceObject* earlier,
                                     OwnerReference earlier_reference, api::Value* object) {
-  const api::Resource* kind = kubectl::resource_of(earlier_reference.json());
+  const api::Resource* kind = kubectl::resource_of(*s, earlier_reference.json());
   api::Value owner;
   if (kind != nullptr) {
     const NamedResource named{kind, earlier_reference.name(),

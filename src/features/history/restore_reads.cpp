@@ -34,7 +34,7 @@ Task<Result<std::vector<const api::Resource*>>> restorable_kinds(Session* s, Und
   for (const api::Resource& r : api::resources()) {
     if (is_restorable(r)) kinds.push_back(&r);
   }
-  for (const api::Resource& r : kubectl::discovered_kinds()) {
+  for (const api::Resource& r : s->discovered_kinds) {
     if (!crds || !is_restorable(r)) continue;
     const std::string name = qualified_plural(r);
     const auto defines = [&](api::ObjectView crd) { return crd.name() == name; };

@@ -436,8 +436,8 @@ Task<Result<UndoReport>> undo_requested(Session* s, UndoOptions options) {
   NamedResource named;  // without a resource: everything in the namespace
   std::int64_t before_deletion = 0;
   if (!s->request.arguments.empty()) {
-    SKIFF_CO_CHECK(co_await find_names(s, s->request.arguments));  // discovers custom resources
-    SKIFF_CO_TRY(named, parse_single_name(s->request.arguments, false));
+    SKIFF_CO_TRY(const auto names, co_await find_names(s, s->request.arguments));
+    SKIFF_CO_TRY(named, single_name(names, false));
   }
   if (named.resource != nullptr && named.resource->is("", "namespaces")) {
     s->ns = named.name;

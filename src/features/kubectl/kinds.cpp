@@ -1,11 +1,13 @@
 // Uses API discovery to resolve kinds without a built-in schema, such as custom resources.
 #include "kinds.hpp"
+
+#include <deque>
+
 #include "skiff/api/selector.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/kubectl/session.hpp"
 
 namespace skiff::kubectl {
-namespace {
 
 using api::Resource;
 using api::Value;
@@ -23,16 +25,7 @@ struct StringPool {
   }
 };
 
-struct DiscoveryCache {
-  StringPool strings;
-  std::deque<Resource> kinds;
-  bool fetched = false;
-};
-
-DiscoveryCache& discovery_cache() {
-  static DiscoveryCache cache;
-  return cache;
-}
+namespace {
 
 std::uint16_t verbs_of(const Value& list) {
   constexpr std::pair<std::string_view, api::Verb> kVerbs[] = {
@@ -50,25 +43,25 @@ std::uint16_t verbs_of(const Value& list) {
 }
 
 // The arguments are unstructured: apidiscovery.k8s.io has no schema, and so no views.
-void add_discovered_kind(const Value& group, const Value& version, const Value& resource) {
-  DiscoveryCache& cache = discovery_cache();
+void add_discovered_kind(Session& s, StringPool& strings, const Value& group, const Value& version,
+                         const Value& resource) {
   Resource r;
-  r.group = cache.strings.intern(Value(api::ObjectView(group).name()));
-  r.version = cache.strings.intern(version["version"]);
-  r.plural = cache.strings.intern(resource["resource"]);
+  r.group = strings.intern(Value(api::ObjectView(group).name()));
+  r.version = strings.intern(version["version"]);
+  r.plural = strings.intern(resource["resource"]);
   if (api::find_resource(r.group, r.version, r.plural) != nullptr) return;
-  r.singular = cache.strings.intern(resource["singularResource"]);
-  r.kind = cache.strings.intern(resource["responseKind"]["kind"]);
+  r.singular = strings.intern(resource["singularResource"]);
+  r.kind = strings.intern(resource["responseKind"]["kind"]);
   r.namespaced = resource["scope"].as_string() == "Namespaced";
-  r.short_names = cache.strings.intern_list(resource["shortNames"]);
-  r.categories = cache.strings.intern_list(resource["categories"]);
+  r.short_names = strings.intern_list(resource["shortNames"]);
+  r.categories = strings.intern_list(resource["categories"]);
   r.verbs = verbs_of(resource["verbs"]);
   r.storage_group = r.group;
   r.storage_version = r.version;
-  cache.kinds.push_back(r);
+  s.discovered_kinds.push_back(r);
 }
 
-std::vector<std::string> known_type_names() {
+std::vector<std::string> known_type_names(const Session& s) {
   std::vector<std::string> out;
   const auto add = [&](const Resource& r) {
     out.emplace_back(r.plural);
@@ -76,33 +69,32 @@ std::vector<std::string> known_type_names() {
     for (const std::string_view name : r.short_names) out.emplace_back(name);
   };
   for (const Resource& r : api::resources()) add(r);
-  for (const Resource& r : discovered_kinds()) add(r);
+  for (const Resource& r : s.discovered_kinds) add(r);
   return out;
 }
 
 // Suggests a similar name for an unknown resource type.
-Error with_suggestion(Error error) {
+Error with_suggestion(const Session& s, Error error) {
   if (error.reason != kUnknownResourceType) return error;
-  const std::string suggestion = cli::closest_match(error.details->kind, known_type_names());
+  const std::string suggestion = cli::closest_match(error.details->kind, known_type_names(s));
   if (!suggestion.empty()) error.message += "\n\nDid you mean this?\n\t" + suggestion;
   return error;
 }
 
 }  // namespace
 
-const std::deque<Resource>& discovered_kinds() { return discovery_cache().kinds; }
-
 Task<Result<void>> discover_kinds(Session* s) {
-  if (discovery_cache().fetched) co_return Result<void>();
-  discovery_cache().fetched = true;
+  if (s->discovered_strings) co_return Result<void>();
   const std::string accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
   SKIFF_CO_TRY(const auto response, co_await s->get("/apis", accept));
   if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
   SKIFF_CO_TRY(const Value groups, api::parse_json(response.body, {1U << 28U, 1000}));
+  const auto strings = std::make_shared<StringPool>();
+  s->discovered_strings = strings;
   for (const Value& group : groups["items"].items()) {
     for (const Value& version : group["versions"].items()) {
       for (const Value& resource : version["resources"].items())
-        add_discovered_kind(group, version, resource);
+        add_discovered_kind(*s, *strings, group, version, resource);
     }
   }
   co_return Result<void>();
@@ -110,12 +102,12 @@ Task<Result<void>> discover_kinds(Session* s) {
 
 Task<Result<std::vector<NamedResource>>> find_names(Session* s,
                                                     std::vector<std::string> arguments) {
-  auto names = parse_names(arguments);
+  auto names = parse_names(arguments, s->discovered_kinds);
   const bool unknown = !names && names.error().reason == kUnknownResourceType;
   if (!unknown) co_return names;
   SKIFF_CO_CHECK(co_await discover_kinds(s));
-  names = parse_names(arguments);
-  if (!names) co_return with_suggestion(names.error());
+  names = parse_names(arguments, s->discovered_kinds);
+  if (!names) co_return with_suggestion(*s, names.error());
   co_return names;
 }
 
@@ -134,8 +126,8 @@ Task<Result<std::vector<Value>>> find_manifests(Session* s) {
   });
   std::vector<Value> out;
   for (Value& document : documents) {
-    if (resource_of(document) == nullptr) SKIFF_CO_CHECK(co_await discover_kinds(s));
-    const Resource* resource = resource_of(document);
+    if (resource_of(*s, document) == nullptr) SKIFF_CO_CHECK(co_await discover_kinds(s));
+    const Resource* resource = resource_of(*s, document);
     const api::metav1::PartialObjectMetadata object(document);
     const std::string& ns = object.ns();
     if (resource == nullptr) {
@@ -162,9 +154,9 @@ Task<Result<std::vector<NamedResource>>> find_requested(Session* s) {
   SKIFF_CO_TRY(const auto documents, co_await find_manifests(s));
   std::vector<NamedResource> out;
   for (const Value& document : documents) {
-    const client::Ref ref = ref_for(*s, *resource_of(document), document);
+    const client::Ref ref = ref_for(*s, *resource_of(*s, document), document);
     if (ref.name.empty()) co_return bad_request("resource name may not be empty");
-    out.push_back({resource_of(document), ref.name, ref.ns});
+    out.push_back({resource_of(*s, document), ref.name, ref.ns});
   }
   co_return out;
 }

@@ -311,8 +311,13 @@ Result<std::string> render(const std::string& format, const Value& given, bool s
   if (name == "name") {
     std::string out;
     for (const Value& item : items_of(document)) {
-      const api::Resource* r = resource_of(item);
-      if (r != nullptr) out += display_name(*r, api::ObjectView(item).name()) + "\n";
+      const api::metav1::PartialObjectMetadata object(item);
+      const auto gv = api::GroupVersion::parse(object.api_version());
+      if (!gv || object.kind().empty()) continue;
+      api::Resource r;
+      r.group = gv->group;
+      r.kind = object.kind();
+      out += display_name(r, object.name()) + "\n";
     }
     return out;
   }

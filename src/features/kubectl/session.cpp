@@ -39,7 +39,7 @@ bool matches_type_name(const Resource& r, const std::string& type_name) {
          std::find(short_names.begin(), short_names.end(), name) != short_names.end();
 }
 
-const Resource* resolve_kind(const std::string& type_name) {
+const Resource* resolve_kind(const std::string& type_name, std::span<const Resource> discovered) {
   const Resource* found = nullptr;
   for (const Resource& r : api::resources()) {
     if (!matches_type_name(r, type_name)) continue;
@@ -50,14 +50,14 @@ const Resource* resolve_kind(const std::string& type_name) {
     }
   }
   if (found != nullptr) return found;
-  for (const Resource& r : discovered_kinds()) {
+  for (const Resource& r : discovered) {
     if (matches_type_name(r, type_name)) return &r;
   }
   return nullptr;
 }
 
 Result<void> add_resources(const std::string& list, const std::string& name,
-                           std::vector<NamedResource>& out) {
+                           std::span<const Resource> discovered, std::vector<NamedResource>& out) {
   std::stringstream type_names(list);
   for (std::string type_name; std::getline(type_names, type_name, ',');) {
     if (type_name == "all") {
@@ -70,7 +70,7 @@ Result<void> add_resources(const std::string& list, const std::string& name,
       }
       continue;
     }
-    const Resource* r = resolve_kind(type_name);
+    const Resource* r = resolve_kind(type_name, discovered);
     if (r == nullptr) {
       return Error{
           Code::bad_request, "the server doesn't have a resource type \"" + type_name + "\"",
@@ -164,7 +164,8 @@ Task<Result<http::ClientResponse>> Session::get(std::string path, std::string ac
   co_return co_await client.request(std::move(get));
 }
 
-Result<std::vector<NamedResource>> parse_names(const std::vector<std::string>& arguments) {
+Result<std::vector<NamedResource>> parse_names(const std::vector<std::string>& arguments,
+                                               std::span<const Resource> discovered) {
   std::vector<NamedResource> out;
   if (arguments.empty()) return out;
   const bool has_slash = arguments[0].find('/') != std::string::npos;
@@ -177,16 +178,17 @@ Result<std::vector<NamedResource>> parse_names(const std::vector<std::string>& a
             "arguments in resource/name form (e.g. 'kubectl get resource/<resource_name>' "
             "instead of 'kubectl get resource resource/<resource_name>'");
       }
-      SKIFF_CHECK(add_resources(argument.substr(0, slash), argument.substr(slash + 1), out));
+      SKIFF_CHECK(
+          add_resources(argument.substr(0, slash), argument.substr(slash + 1), discovered, out));
     }
     return out;
   }
   if (arguments.size() == 1) {
-    SKIFF_CHECK(add_resources(arguments[0], "", out));
+    SKIFF_CHECK(add_resources(arguments[0], "", discovered, out));
     return out;
   }
   for (std::size_t i = 1; i < arguments.size(); ++i)
-    SKIFF_CHECK(add_resources(arguments[0], arguments[i], out));
+    SKIFF_CHECK(add_resources(arguments[0], arguments[i], discovered, out));
   return out;
 }
 
@@ -196,11 +198,11 @@ std::string display_name(const Resource& r, std::string_view name) {
   return out + "/" + std::string(name);
 }
 
-const Resource* resource_of(const Value& object) {
+const Resource* resource_of(const Session& s, const Value& object) {
   const auto gv = api::GroupVersion::parse(TypeMeta(object).api_version());
   if (!gv) return nullptr;
   const std::string& kind = TypeMeta(object).kind();
-  for (const Resource& r : discovered_kinds()) {
+  for (const Resource& r : s.discovered_kinds) {
     if (r.group == gv->group && r.version == gv->version && r.kind == kind) return &r;
   }
   return api::find_kind(gv->group, gv->version, kind);

@@ -61,7 +61,7 @@ Task<Result<std::vector<Target>>> find_targets(Session* s, std::vector<std::stri
       co_return bad_request("resource names cannot be combined with -f");
     SKIFF_CO_TRY(const auto documents, co_await find_manifests(s));
     for (const Value& document : documents) {
-      const api::Resource* r = resource_of(document);
+      const api::Resource* r = resource_of(*s, document);
       client::Ref ref = ref_for(*s, *r, document);
       SKIFF_CO_TRY(ObjectPtr object, co_await s->client.get(ref));
       out.push_back({r, std::move(ref), std::move(object)});
@@ -162,7 +162,7 @@ Task<Result<Value>> write_object(Session* s, http::Method method, client::Ref re
 }
 
 Task<Result<void>> create_and_print(Session* s, Value object, std::string operation) {
-  const api::Resource& r = *resource_of(object);
+  const api::Resource& r = *resource_of(*s, object);
   if (r.namespaced && !s->request.ns.empty() && api::ObjectView(object).ns().empty()) {
     api::edit<api::metav1::PartialObjectMetadata>(object).metadata().set_namespace(s->request.ns);
   }

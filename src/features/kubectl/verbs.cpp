@@ -390,7 +390,7 @@ Task<Result<int>> run_complete(Session* s) {
     SKIFF_CO_CHECK(co_await discover_kinds(s));
     for (const api::Resource& r : api::resources())
       std::printf("%s\n", std::string(r.plural).c_str());
-    for (const api::Resource& r : discovered_kinds())
+    for (const api::Resource& r : s->discovered_kinds)
       std::printf("%s\n", std::string(r.plural).c_str());
     co_return 0;
   }

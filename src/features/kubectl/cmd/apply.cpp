@@ -57,7 +57,7 @@ Value with_last_applied(const Session& s, Value object) {
 }
 
 Task<Result<Applied>> apply_one(Session* s, Value object) {
-  const api::Resource& r = *resource_of(object);
+  const api::Resource& r = *resource_of(*s, object);
   if (r.namespaced && api::ObjectView(object).ns().empty()) {
     api::edit<PartialObjectMetadata>(object).metadata().set_namespace(s->ns);
   }
@@ -155,7 +155,7 @@ Task<Result<int>> run_apply(Session* s) {
   SKIFF_CO_TRY(std::vector<Value> objects, co_await find_manifests(s));
   int exit_code = 0;
   for (Value& object : objects) {
-    const api::Resource& r = *resource_of(object);
+    const api::Resource& r = *resource_of(*s, object);
     const auto result = co_await apply_one(s, std::move(object));
     if (result) {
       print_result(*s, r, result->object, result->operation);
@@ -172,7 +172,7 @@ Task<Result<int>> run_delete(Session* s) {
   if (!s->request.files.empty()) {
     SKIFF_CO_TRY(const auto objects, co_await find_manifests(s));
     for (const Value& object : objects) {
-      const api::Resource* r = resource_of(object);
+      const api::Resource* r = resource_of(*s, object);
       targets.emplace_back(r, ref_for(*s, *r, object));
     }
   } else {

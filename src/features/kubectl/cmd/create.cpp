@@ -260,7 +260,8 @@ Task<Result<int>> run_run(Session* s) {
   if (const std::string& overrides = s->request.options.text("overrides"); !overrides.empty()) {
     SKIFF_CO_TRY(const Value patch, api::parse_json(overrides));
     api::merge_patch(pod, patch);
-    if (resource_of(pod) == nullptr) co_return bad_request("--overrides must be a patch for a pod");
+    if (resource_of(*s, pod) == nullptr)
+      co_return bad_request("--overrides must be a patch for a pod");
   }
   const bool attaches = s->request.options.enabled("stdin") && s->request.dry_run == "none";
   if (!attaches) {

@@ -143,7 +143,7 @@ Task<Result<int>> run_replace(Session* s) {
   if (s->request.files.empty()) co_return bad_request("must specify one of -f and -k");
   SKIFF_CO_TRY(const auto objects, co_await find_manifests(s));
   for (const Value& object : objects) {
-    const api::Resource& r = *resource_of(object);
+    const api::Resource& r = *resource_of(*s, object);
     const client::Ref ref = ref_for(*s, r, object);
     if (s->request.force && s->request.dry_run != "none") {
       co_return bad_request("--dry-run can not be used when --force is set");
@@ -192,7 +192,7 @@ Task<Result<int>> run_diff(Session* s) {
     co_return bad_request("failed to create a temporary directory");
   s->request.dry_run = "server";
   for (Value& object : objects) {
-    const api::Resource& r = *resource_of(object);
+    const api::Resource& r = *resource_of(*s, object);
     const auto current = co_await s->client.get(ref_for(*s, r, object));
     if (!current && current.error().code != Code::not_found) co_return current.error();
     SKIFF_CO_TRY(Applied applied, co_await apply_one(s, std::move(object)));
