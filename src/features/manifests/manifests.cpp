@@ -206,7 +206,6 @@ void ManifestController::update_versions(const ManifestFiles& scan_result) {
 
 // The Addon CRD is created on demand, because most clusters have no manifests.
 Task<Result<void>> ManifestController::create_addon_crd() {
-  if (crd_created_) co_return Result<void>();
   if (!registry_.catalog().find("k3s.cattle.io", "v1", "addons")) {
     Value definition = *api::parse_yaml(kDefinition);
     const client::Ref at = client::resources::kCustomResourceDefinitions;
@@ -217,7 +216,6 @@ Task<Result<void>> ManifestController::create_addon_crd() {
       co_return Error{Code::unavailable, "the Addon CRD is not established yet"};
     }
   }
-  crd_created_ = true;
   co_return Result<void>();
 }
 

@@ -88,7 +88,6 @@ class ManifestController {
   std::map<std::string, Version> versions_;  // of the files that are there, by name
   std::set<std::string> desired_;            // identities of their objects
   TimePoint changed_at_;                     // when a file was last changed, added or removed
-  bool crd_created_ = false;
 };
 
 }  // namespace skiff::manifests
