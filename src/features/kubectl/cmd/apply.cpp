@@ -103,7 +103,8 @@ const char* dry_run_suffix(const Request& r) {
   return r.dry_run == "server" ? " (server dry run)" : r.dry_run == "client" ? " (dry run)" : "";
 }
 
-Task<Result<void>> wait_for_deletion(Session* s, client::Ref ref, std::string uid) {
+Task<Result<void>> wait_for_deletion(Session* s, client::Ref ref, std::string uid,
+                                     TimePoint deadline) {
   for (;;) {
     const Result<ObjectPtr> current = co_await s->client.get(ref);
     if (!current) {
@@ -111,11 +112,15 @@ Task<Result<void>> wait_for_deletion(Session* s, client::Ref ref, std::string ui
       co_return current.error();
     }
     if ((*current)->uid() != uid) co_return Result<void>();
+    if (s->env.clock->now() >= deadline) {
+      co_return bad_request("timed out waiting for the condition on " + ref.resource + "/" +
+                            ref.name);
+    }
     co_await s->env.clock->sleep_for(100ms);
   }
 }
 
-Task<Result<void>> delete_one(Session* s, const api::Resource* r, client::Ref ref) {
+Task<Result<ObjectPtr>> delete_one(Session* s, const api::Resource* r, client::Ref ref) {
   client::DeleteOptions options;
   if (s->request.options.enabled("now")) options.grace_period_seconds = 1;
   if (s->request.grace_period >= 0) options.grace_period_seconds = s->request.grace_period;
@@ -135,17 +140,15 @@ Task<Result<void>> delete_one(Session* s, const api::Resource* r, client::Ref re
   if (!deleted) co_return deleted.error();
   if (s->request.output == "name") {
     std::printf("%s\n", display_name(*r, ref.name).c_str());
-    co_return Result<void>();
+  } else {
+    std::printf("%s \"%s\" %s%s%s\n",
+                display_name(*r, "").substr(0, display_name(*r, "").size() - 1).c_str(),
+                ref.name.c_str(), s->request.force ? "force deleted" : "deleted",
+                r->namespaced ? (" from " + ref.ns + " namespace").c_str() : "",
+                dry_run_suffix(s->request));
   }
-  std::printf(
-      "%s \"%s\" %s%s%s\n", display_name(*r, "").substr(0, display_name(*r, "").size() - 1).c_str(),
-      ref.name.c_str(), s->request.force ? "force deleted" : "deleted",
-      r->namespaced ? (" from " + ref.ns + " namespace").c_str() : "", dry_run_suffix(s->request));
   std::fflush(stdout);
-  if (!s->request.wait || options.dry_run || is_client_dry_run || s->request.force)
-    co_return Result<void>();
-  const std::string uid = (*deleted)->uid();
-  co_return co_await wait_for_deletion(s, ref, uid);
+  co_return deleted;
 }
 
 }  // namespace
@@ -168,6 +171,7 @@ Task<Result<int>> run_apply(Session* s) {
 }
 
 Task<Result<int>> run_delete(Session* s) {
+  SKIFF_CO_TRY(const Duration timeout, parse_duration(s->request.timeout));
   std::vector<std::pair<const api::Resource*, client::Ref>> targets;
   if (!s->request.files.empty()) {
     SKIFF_CO_TRY(const auto objects, co_await find_manifests(s));
@@ -204,11 +208,22 @@ Task<Result<int>> run_delete(Session* s) {
     std::fputs("Warning: Immediate deletion does not wait for the containers to stop.\n", stderr);
   }
   int exit_code = 0;
+  // Delete everything before waiting: one object's finalizer may wait for another's deletion.
+  const bool waits = s->request.wait && s->request.dry_run == "none" && !s->request.force;
+  std::vector<std::pair<client::Ref, std::string>> pending;
   for (const auto& [resource, ref] : targets) {
-    const Result<void> result = co_await delete_one(s, resource, ref);
+    const Result<ObjectPtr> result = co_await delete_one(s, resource, ref);
+    if (result && waits) pending.emplace_back(ref, (*result)->uid());
     if (result || (s->request.ignore_not_found && result.error().code == Code::not_found)) continue;
     std::fprintf(stderr, "%s\n", error_line(result.error()).c_str());
     exit_code = 1;
+  }
+  const TimePoint deadline =
+      timeout > Duration(0) ? s->env.clock->now() + timeout : TimePoint::max();
+  for (const auto& [ref, uid] : pending) {
+    auto waiting = wait_for_deletion(s, ref, uid, deadline);
+    const Result<void> gone = co_await std::move(waiting);
+    if (!gone) s->report_error(gone.error());
   }
   if (targets.empty()) std::printf("No resources found\n");
   co_return exit_code;
