@@ -28,6 +28,7 @@ using api::metav1::TypeMeta;
 bool matches_type_name(const Resource& r, const std::string& type_name) {
   const std::size_t dot = type_name.find('.');
   const std::string name = lower(type_name.substr(0, dot));
+  if (name.empty()) return false;  // a kind may have no singular name
   if (dot != std::string::npos) {
     const std::string qualifier = type_name.substr(dot + 1);
     const std::string version_and_group = std::string(r.version) + "." + std::string(r.group);
@@ -58,7 +59,7 @@ const Resource* resolve_kind(const std::string& type_name, std::span<const Resou
 
 Result<void> add_resources(const std::string& list, const std::string& name,
                            std::span<const Resource> discovered, std::vector<NamedResource>& out) {
-  std::stringstream type_names(list);
+  std::stringstream type_names(list.empty() ? "," : list);  // "" is one unknown type
   for (std::string type_name; std::getline(type_names, type_name, ',');) {
     if (type_name == "all") {
       for (const Resource& r : api::resources()) {

@@ -148,6 +148,7 @@ Task<Result<int>> run_explain(Session* s) {
   std::vector<std::string> path;
   std::istringstream parts(s->request.arguments[0]);
   for (std::string part; std::getline(parts, part, '.');) path.push_back(part);
+  if (path.empty()) path.emplace_back();
   const auto names = co_await find_name(s, path[0]);
   if (!names) {  // kubectl prints this one without "error: "
     std::fprintf(stderr, "%s\n", names.error().message.c_str());
