@@ -124,6 +124,8 @@ Task<Result<void>> patch_and_print(Session* s, Target target, api::PatchType typ
     after = target.object->root();
     if (type == api::PatchType::strategic && target.resource->type != nullptr) {
       SKIFF_CO_CHECK(api::strategic_merge_patch(*target.resource->type, after, patch));
+    } else if (type == api::PatchType::json) {
+      SKIFF_CO_CHECK(api::json_patch(after, patch));
     } else {
       api::merge_patch(after, patch);
     }
