@@ -21,7 +21,7 @@
 namespace skiff::ingress {
 namespace {
 
-constexpr Duration kGrace = 10s;  // for in-flight requests at shutdown
+constexpr Duration kGrace = 10s;  // for in-flight requests when a port closes
 // For all listeners together. Every client of the proxy is anonymous; see also tunnel_slots().
 constexpr std::size_t kMemoryBudgetBytes = 64 * 1024 * 1024;
 
@@ -33,6 +33,7 @@ class Proxy {
         env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
         node_(env_.executor, STDIN_FILENO),
         tasks_(env_.executor),
+        draining_(env_.executor),
         forwarder_(env_, tasks_, hashing, matching, tunnels) {}
 
   Task<void> run() {
@@ -43,7 +44,8 @@ class Proxy {
       if (!frame) break;
       co_await apply_frame(std::move(*frame));
     }
-    for (auto& [port, listener] : listeners_) co_await listener.server->stop(kGrace);
+    while (!listeners_.empty()) close_port(listeners_.begin()->first);
+    co_await draining_.join();
     tasks_.cancel();
     co_await tasks_.join();
     forwarder_.log().flush();
@@ -87,11 +89,7 @@ class Proxy {
     } else if (v.has("listen")) {
       listen(static_cast<std::uint16_t>(v["listen"].as_int()), v["tls"].as_bool(), frame.fd);
     } else if (v.has("close")) {
-      const auto found = listeners_.find(static_cast<std::uint16_t>(v["close"].as_int()));
-      if (found == listeners_.end()) co_return;
-      const std::unique_ptr<http::Server> server = std::move(found->second.server);
-      listeners_.erase(found);
-      co_await server->stop(kGrace);
+      close_port(static_cast<std::uint16_t>(v["close"].as_int()));
     } else if (v.has("log")) {
       forwarder_.log().write_to(frame.fd);
     }
@@ -123,6 +121,13 @@ class Proxy {
     if (open) listeners_[port] = {tls, std::move(server)};
   }
 
+  void close_port(std::uint16_t port) {
+    auto entry = listeners_.extract(port);
+    if (entry) draining_.spawn("closed port", drain(std::move(entry.mapped().server)));
+  }
+
+  static Task<void> drain(std::unique_ptr<http::Server> server) { co_await server->stop(kGrace); }
+
   static void log_listen_result(std::uint16_t port, const Result<void>& result) {
     if (result) return;
     log::error("ingress", "failed to serve ingress port",
@@ -136,6 +141,7 @@ class Proxy {
   Env env_;
   FrameSocket node_;
   TaskGroup tasks_;
+  TaskGroup draining_;  // closed ports that are finishing their requests
   Forwarder forwarder_;
   std::shared_ptr<http::MemoryBudget> budget_ = http::make_memory_budget(kMemoryBudgetBytes);
   std::vector<Route> next_routes_;
