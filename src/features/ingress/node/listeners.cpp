@@ -24,14 +24,18 @@ sockaddr_in6 to_socket_address(const std::string& address, std::uint16_t port) {
   return out;
 }
 
-int listen_on_all_ipv4(std::uint16_t port) {
+int listen_on_ipv4(const sockaddr_in6& address) {
+  const in6_addr* ip = &address.sin6_addr;
+  if (!IN6_IS_ADDR_UNSPECIFIED(ip) && !IN6_IS_ADDR_V4MAPPED(ip)) return -EAFNOSUPPORT;
   const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  sockaddr_in all{};
-  all.sin_family = AF_INET;
-  all.sin_port = htons(port);
+  if (fd < 0) return -errno;
+  sockaddr_in v4{};
+  v4.sin_family = AF_INET;
+  v4.sin_port = address.sin6_port;
+  v4.sin_addr.s_addr = ip->s6_addr32[3];
   const int on = 1;
   ::setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-  if (::bind(fd, reinterpret_cast<const sockaddr*>(&all), sizeof all) == 0 &&
+  if (::bind(fd, reinterpret_cast<const sockaddr*>(&v4), sizeof v4) == 0 &&
       ::listen(fd, kBacklog) == 0) {
     return fd;
   }
@@ -41,12 +45,12 @@ int listen_on_all_ipv4(std::uint16_t port) {
 }
 
 int listen_on(const std::string& address, std::uint16_t port) {
+  const sockaddr_in6 socket_address = to_socket_address(address, port);
   const int fd = ::socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  if (fd < 0) return listen_on_all_ipv4(port);  // a kernel without IPv6
+  if (fd < 0) return listen_on_ipv4(socket_address);  // a kernel without IPv6
   const int on = 1, off = 0;
   ::setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
   ::setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof off);
-  const sockaddr_in6 socket_address = to_socket_address(address, port);
   if (::bind(fd, reinterpret_cast<const sockaddr*>(&socket_address), sizeof socket_address) == 0 &&
       ::listen(fd, kBacklog) == 0) {
     return fd;
