@@ -39,7 +39,7 @@ std::vector<netlink::IpAddress> other_node_ips(const client::Informer& nodes,
 
 }  // namespace
 
-sys::Finding check_node_ports(const process::ServerOptions& options) {
+sys::Finding check_blocked_ports(const process::ServerOptions& options) {
   // The host's own address stands for the others in its subnet.
   const auto address =
       netlink::IpAddress::parse(options.node_ip.empty() ? host_address("skiff0") : options.node_ip);

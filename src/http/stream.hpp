@@ -100,7 +100,7 @@ class Stream {
   void close() noexcept;
   bool is_open() const noexcept { return socket_.is_open(); }
   int native() noexcept { return socket_.native_handle(); }
-  // After closed: true if the peer sent close_notify.
+  // After closed: false if a TLS peer sent no close_notify.
   bool closed_cleanly() const noexcept { return closed_cleanly_; }
   // After failed: true if the peer rejected or required this side's certificate. TLS 1.3 reports
   // that only after the handshake.

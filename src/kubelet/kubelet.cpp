@@ -106,10 +106,11 @@ class Kubelet::Impl {
         registration_(env.executor),
         worker_tasks_(env.executor) {
     if (peers_ && images.store() != nullptr && !options_.client_identity.empty()) {
-      images.store()->set_peers([all = std::weak_ptr(peers_)](std::string image,
-                                                              runtime::LayerDigests layer,
-                                                              std::uint64_t from) {
-        return PeerImageMirror::request_layer(all.lock(), std::move(image), std::move(layer), from);
+      images.store()->set_peers([mirror = std::weak_ptr(peers_)](std::string image,
+                                                                 runtime::LayerDigests layer,
+                                                                 std::uint64_t from) {
+        return PeerImageMirror::request_layer(mirror.lock(), std::move(image), std::move(layer),
+                                              from);
       });
     }
     volumes_.set_csi(&csi_);
@@ -408,8 +409,8 @@ class Kubelet::Impl {
     // Their processes may be blocked on a hung mount. remove_leftovers() takes over what remains.
     Task<void> removing = remove_orphans(std::move(orphans));
     co_await race(std::move(removing), env_.clock->sleep_for(kOrphanTimeout));
-    const std::set<std::string> on_disk = co_await pods_with_leftovers();
-    for (const std::string& uid : on_disk) {
+    const std::set<std::string> with_leftovers = co_await pods_with_leftovers();
+    for (const std::string& uid : with_leftovers) {
       if (selected(uid) && !known.contains(uid))
         worker_tasks_.spawn("leftovers of " + uid, remove_leftovers(uid));
     }

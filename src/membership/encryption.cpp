@@ -58,20 +58,20 @@ void KeyEncryptor::set_keys(pki::EncryptionKeys keys) {
   keys_.store(std::make_shared<const pki::EncryptionKeys>(std::move(keys)));
 }
 
-Result<std::vector<std::string>> encryption_prefixes(const std::vector<std::string>& kinds) {
+Result<std::vector<std::string>> encryption_prefixes(const std::vector<std::string>& resources) {
   std::vector<std::string> out;
-  for (const std::string& kind : kinds) {
-    if (kind == "none" && kinds.size() == 1) break;
-    const std::size_t dot = kind.find('.');
-    const std::string plural = kind.substr(0, dot);
-    const std::string group = dot == std::string::npos ? "" : kind.substr(dot + 1);
+  for (const std::string& resource : resources) {
+    if (resource == "none" && resources.size() == 1) break;
+    const std::size_t dot = resource.find('.');
+    const std::string plural = resource.substr(0, dot);
+    const std::string group = dot == std::string::npos ? "" : resource.substr(dot + 1);
     const auto all = api::resources();
     const auto found = std::find_if(all.begin(), all.end(), [&](const api::Resource& r) {
       return r.plural == plural && r.group == group;
     });
     if (found == all.end() || found->is_volatile) {
       return Error{Code::bad_request,
-                   "--encrypt " + kind + ": " +
+                   "--encrypt " + resource + ": " +
                        (found != all.end() ? "Leases and Events are not encrypted"
                                            : "unknown resource; use plural names with their API "
                                              "group, such as secrets or deployments.apps")};
@@ -148,7 +148,7 @@ Result<Encryption::Progress> Encryption::read_progress(const std::string& path) 
   if (!document) return Progress();
   Progress p;
   p.encrypted_with = (*document)["encryptedWith"].as_string();
-  p.kinds = (*document)["kinds"].as_string();
+  p.resources = (*document)["kinds"].as_string();
   p.revision = (*document)["revision"].as_int();
   p.rotating_to = (*document)["rotatingTo"].as_string();
   return p;
@@ -156,7 +156,7 @@ Result<Encryption::Progress> Encryption::read_progress(const std::string& path) 
 
 Result<void> Encryption::write_progress() const {
   api::Value document = api::Value::object({{"encryptedWith", progress_.encrypted_with},
-                                            {"kinds", progress_.kinds},
+                                            {"kinds", progress_.resources},
                                             {"revision", progress_.revision}});
   if (!progress_.rotating_to.empty()) document.set("rotatingTo", progress_.rotating_to);
   return files::write_private(progress_path(directory_), api::to_json(document) + "\n");

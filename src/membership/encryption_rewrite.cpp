@@ -35,7 +35,7 @@ store::Op rewrite_op(const store::Item& item) {
 
 bool Encryption::needs_rewrite() const {
   return progress_.encrypted_with != encryptor_->keys()->ids().front() ||
-         progress_.kinds != resources_;
+         progress_.resources != resources_;
 }
 
 bool Encryption::store_needs_other_keys() const {
@@ -87,17 +87,17 @@ Task<bool> Encryption::rewrite_page(std::string prefix, std::string* from) {
 
 Task<void> Encryption::rewrite() {
   // Resources that are no longer encrypted must be rewritten as plaintext.
-  std::vector<std::string> kinds;
-  for (std::size_t at = 0; at < progress_.kinds.size();) {
-    const std::size_t end = std::min(progress_.kinds.find(',', at), progress_.kinds.size());
-    kinds.push_back(progress_.kinds.substr(at, end - at));
+  std::vector<std::string> resources;
+  for (std::size_t at = 0; at < progress_.resources.size();) {
+    const std::size_t end = std::min(progress_.resources.find(',', at), progress_.resources.size());
+    resources.push_back(progress_.resources.substr(at, end - at));
     at = end + 1;
   }
   while (rewrite_pending_) {
     rewrite_pending_ = false;
     const std::string id = encryptor_->keys()->ids().front();
     std::set<std::string> prefixes(encryptor_->prefixes().begin(), encryptor_->prefixes().end());
-    if (const auto before = encryption_prefixes(kinds)) {
+    if (const auto before = encryption_prefixes(resources)) {
       prefixes.insert(before->begin(), before->end());
     }
     rewritten_ = 0;
@@ -115,7 +115,7 @@ Task<void> Encryption::rewrite() {
       }
     }
     progress_.encrypted_with = id;
-    progress_.kinds = resources_;
+    progress_.resources = resources_;
     progress_.revision = store_->revision();
     if (progress_.rotating_to == id) progress_.rotating_to.clear();
     if (const auto ok = write_progress(); !ok) {

@@ -121,7 +121,7 @@ Names apiserver_controllers() {
 }
 
 // The controllers that still run alongside an external kube-controller-manager.
-Names skiff_only_controllers() {
+Names retained_controllers() {
   Names out = apiserver_controllers();
   out.insert({"cluster-dns", "local-path", "runtimeclass", "service-ip-address", "service-lb"});
   // kube-controller-manager runs these only with the cluster's keys, or further flags. Nor does it
@@ -146,7 +146,7 @@ controllers::Options Leader::controller_options() const {
   // A fork's nodes send no heartbeats, which must not cause evictions.
   // Its aggregated API servers are the original's, and must not be probed.
   if (fork_) o.disabled = {"nodelifecycle", "taint-eviction", "apiservice-availability"};
-  if (!run_controllers_) o.disabled = all_except(skiff_only_controllers());
+  if (!run_controllers_) o.disabled = all_except(retained_controllers());
   if (api_only_) o.disabled = all_except(apiserver_controllers());
   if (options_.disabled("servicelb")) o.disabled.insert("service-lb");
   if (!api_only_) o.additional = feature_controllers_;

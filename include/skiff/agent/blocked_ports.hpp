@@ -9,7 +9,7 @@
 namespace skiff::agent {
 
 // Checks for a machine on this host's network, before any node is known. Blocks.
-sys::Finding check_node_ports(const process::ServerOptions& options);
+sys::Finding check_blocked_ports(const process::ServerOptions& options);
 
 // Keeps `out` up to date for the other nodes in `nodes`. A single node may keep its ports closed.
 // Runs until cancelled.

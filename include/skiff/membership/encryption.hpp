@@ -43,8 +43,8 @@ class KeyEncryptor final : public store::Encryptor {
 };
 
 // Maps resources to store key prefixes, e.g. "secrets" to "/core/secrets/". A group may follow
-// ("deployments.apps"). Fails for kinds that are not stored, and for Leases and Events.
-Result<std::vector<std::string>> encryption_prefixes(const std::vector<std::string>& kinds);
+// ("deployments.apps"). Fails for unknown resources, and for Leases and Events.
+Result<std::vector<std::string>> encryption_prefixes(const std::vector<std::string>& resources);
 
 // Runs `command` in a shell and returns what it prints; fails when that takes over `limit`, is over
 // a mebibyte, or the command fails. Blocks.
@@ -83,7 +83,7 @@ class Encryption {
   enum class Source : std::uint8_t { file, command, generated };
   struct Progress {
     std::string encrypted_with;    // the key that all covered objects on this disk use
-    std::string kinds;             // the resources covered at that time
+    std::string resources;         // the resources covered at that time
     store::Revision revision = 0;  // revision at which re-encryption finished
     std::string rotating_to;       // the last key added, until all objects use it
   };

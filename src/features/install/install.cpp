@@ -408,7 +408,7 @@ Task<Result<void>> install(Env env, ServiceManager* service, Installation reques
     co_await wait_for_node(env, options.data_dir);
   }
   for (const sys::Finding& finding :
-       {agent::check_firewall(options.data_dir), agent::check_node_ports(options),
+       {agent::check_firewall(options.data_dir), agent::check_blocked_ports(options),
         agent::check_cgroup_controllers()}) {
     if (finding.ok) continue;
     std::printf("\nWarning: %s\n  %s\n", finding.detail.c_str(), finding.advice.c_str());

@@ -1,4 +1,4 @@
-// nftables rules: each method appends one expression as a netlink attribute.
+// nftables rules: encodes their expressions as netlink attributes.
 #include <linux/netfilter.h>
 #include <linux/netfilter/nf_nat.h>
 #include <linux/netfilter/nf_tables.h>
