@@ -6,15 +6,18 @@
 #include <set>
 
 #include "skiff/api/schedule.hpp"
+#include "skiff/api/views/kubescheduler.hpp"
 
 namespace skiff::scheduler {
 namespace {
 
+namespace kubeschedulerv1 = api::kubeschedulerv1;
 using api::Value;
 using Names = std::initializer_list<std::string_view>;
 
 constexpr const char* kVersion = "kubescheduler.config.k8s.io/v1";
 
+constexpr std::string_view kMultiPoint = "multiPoint";
 constexpr std::string_view kPoints[] = {"preEnqueue", "queueSort", "preFilter", "filter",
                                         "postFilter", "preScore",  "score",     "reserve",
                                         "permit",     "preBind",   "bind",      "postBind"};
@@ -39,7 +42,8 @@ const PluginRef kDefaults[] = {{"SchedulingGates"},
                                {"ImageLocality"},
                                {"DefaultBinder"}};
 
-Result<void> check_fields(const Value& document, const std::string& path, Names known) {
+Result<void> check_fields(api::View view, const std::string& path, Names known) {
+  const Value& document = view.json();
   if (!document.is_null() && !document.is_object())
     return bad_request(path + ": expected an object");
   for (const api::Member& m : document.members()) {
@@ -50,17 +54,17 @@ Result<void> check_fields(const Value& document, const std::string& path, Names 
   return {};
 }
 
-void remove(std::vector<PluginRef>& from, const Value& disabled) {
-  for (const Value& item : disabled.items()) {
-    const std::string& name = item["name"].as_string();
+void remove(std::vector<PluginRef>& from, api::ListView<kubeschedulerv1::Plugin> disabled) {
+  for (const auto item : disabled) {
+    const std::string& name = item.name();
     std::erase_if(from, [&](const PluginRef& use) { return name == "*" || use.name == name; });
   }
 }
 
-std::vector<PluginRef> enabled(const Value& set) {
+std::vector<PluginRef> enabled(kubeschedulerv1::PluginSet set) {
   std::vector<PluginRef> out;
-  for (const Value& item : set["enabled"].items()) {
-    out.push_back({item["name"].as_string(), std::max<std::int64_t>(1, item["weight"].as_int())});
+  for (const auto item : set.enabled()) {
+    out.push_back({item.name(), std::max<std::int64_t>(1, item.weight())});
   }
   return out;
 }
@@ -77,32 +81,33 @@ void merge(std::vector<PluginRef>& into, const std::vector<PluginRef>& more) {
   }
 }
 
-Result<void> check_set(const Value& set, const std::string& path) {
+Result<void> check_set(kubeschedulerv1::PluginSet set, const std::string& path) {
   SKIFF_CHECK(check_fields(set, path, {"enabled", "disabled"}));
-  for (const char* list : {"enabled", "disabled"}) {
-    for (const Value& item : set[list].items()) {
+  for (const auto& [list, items] :
+       {std::make_pair("enabled", set.enabled()), std::make_pair("disabled", set.disabled())}) {
+    for (const auto item : items) {
       SKIFF_CHECK(check_fields(item, path + "." + list, {"name", "weight"}));
-      if (item["name"].as_string().empty())
-        return bad_request(path + "." + list + ": a plugin has no name");
+      if (item.name().empty()) return bad_request(path + "." + list + ": a plugin has no name");
     }
   }
   return {};
 }
 
-Result<void> read_plugins(const Value& plugins, const std::string& path, Profile& out) {
+Result<void> read_plugins(api::MapView<kubeschedulerv1::PluginSet> plugins, const std::string& path,
+                          Profile& out) {
   for (const api::Member& m : plugins.members()) {
     const std::string point(m.name);
-    if (point != "multiPoint" && std::ranges::find(kPoints, point) == std::end(kPoints)) {
+    if (point != kMultiPoint && std::ranges::find(kPoints, point) == std::end(kPoints)) {
       return bad_request("strict decoding error: unknown field \"" + path + "." + point + "\"");
     }
-    SKIFF_CHECK(check_set(m.value, path + "." + point));
+    SKIFF_CHECK(check_set(kubeschedulerv1::PluginSet(m.value), path + "." + point));
   }
   std::vector<PluginRef> multi_point(std::begin(kDefaults), std::end(kDefaults));
-  remove(multi_point, plugins["multiPoint"]["disabled"]);
-  merge(multi_point, enabled(plugins["multiPoint"]));
+  remove(multi_point, plugins[kMultiPoint].disabled());
+  merge(multi_point, enabled(plugins[kMultiPoint]));
   for (const std::string_view point : kPoints) {
     std::vector<PluginRef> rest = multi_point;
-    remove(rest, plugins[point]["disabled"]);
+    remove(rest, plugins[point].disabled());
     // Plugins enabled explicitly for this extension point come first.
     std::vector<PluginRef> uses = enabled(plugins[point]);
     for (const PluginRef& use : rest) {
@@ -113,36 +118,36 @@ Result<void> read_plugins(const Value& plugins, const std::string& path, Profile
   return {};
 }
 
-Result<std::int64_t> percentage(const Value& v, const std::string& path) {
-  if (v.as_int() >= 0 && v.as_int() <= 100) return v.as_int();
+Result<std::int64_t> percentage(std::int64_t value, const std::string& path) {
+  if (value >= 0 && value <= 100) return value;
   return bad_request(path + ".percentageOfNodesToScore: expected a number from 0 to 100");
 }
 
-Result<Profile> read_profile(const Value& v, const std::string& path,
+Result<Profile> read_profile(kubeschedulerv1::KubeSchedulerProfile v, const std::string& path,
                              std::int64_t default_percentage) {
   SKIFF_CHECK(check_fields(
       v, path, {"schedulerName", "percentageOfNodesToScore", "plugins", "pluginConfig"}));
   Profile out;
-  out.scheduler_name = v["schedulerName"].as_string();
+  out.scheduler_name = v.scheduler_name();
   out.percentage_of_nodes_to_score = default_percentage;
-  if (v.has("percentageOfNodesToScore")) {
-    SKIFF_TRY(out.percentage_of_nodes_to_score, percentage(v["percentageOfNodesToScore"], path));
+  if (v.has_percentage_of_nodes_to_score()) {
+    SKIFF_TRY(out.percentage_of_nodes_to_score, percentage(v.percentage_of_nodes_to_score(), path));
   }
-  SKIFF_CHECK(read_plugins(v["plugins"], path + ".plugins", out));
-  for (const Value& config : v["pluginConfig"].items()) {
+  SKIFF_CHECK(read_plugins(v.plugins(), path + ".plugins", out));
+  for (const auto config : v.plugin_config()) {
     SKIFF_CHECK(check_fields(config, path + ".pluginConfig", {"name", "args"}));
-    const std::string& name = config["name"].as_string();
-    if (!out.args.emplace(name, config["args"]).second) {
+    const std::string& name = config.name();
+    if (!out.args.emplace(name, config.args()).second) {
       return bad_request(path + ".pluginConfig: " + name + " is configured twice");
     }
   }
   return out;
 }
 
-Result<std::vector<Profile>> read_profiles(const Value& document) {
+Result<std::vector<Profile>> read_profiles(kubeschedulerv1::KubeSchedulerConfiguration document) {
   SKIFF_TRY(const std::int64_t default_percentage,
-            percentage(document["percentageOfNodesToScore"], ""));
-  const auto profiles = document["profiles"].items();
+            percentage(document.percentage_of_nodes_to_score(), ""));
+  const auto profiles = document.profiles();
   std::vector<Profile> out;
   if (profiles.empty()) {
     out.emplace_back();
@@ -164,60 +169,60 @@ Result<std::vector<Profile>> read_profiles(const Value& document) {
   return out;
 }
 
-Result<std::string> read_pem(const Value& tls, const std::string& what,
+Result<std::string> read_pem(const std::string& data, const std::string& file,
                              const Configuration::ReadPem& read) {
-  const std::string& data = tls[what + "Data"].as_string();
-  const std::string& file = tls[what + "File"].as_string();
   if (data.empty() && file.empty()) return std::string();
   if (!read) return bad_request("extenders.tlsConfig: certificates cannot be read here");
   return read(data, data.empty() ? file : "");
 }
 
-Result<void> read_tls(const Value& tls, const Configuration::ReadPem& read, ExtenderOptions& out) {
+Result<void> read_tls(kubeschedulerv1::ExtenderTLSConfig tls, const Configuration::ReadPem& read,
+                      ExtenderOptions& out) {
   SKIFF_CHECK(check_fields(tls, "extenders.tlsConfig",
                            {"insecure", "serverName", "certFile", "keyFile", "caFile", "certData",
                             "keyData", "caData"}));
-  out.insecure = tls["insecure"].as_bool();
-  out.server_name = tls["serverName"].as_string();
-  SKIFF_TRY(out.ca, read_pem(tls, "ca", read));
-  SKIFF_TRY(out.certificate, read_pem(tls, "cert", read));
-  SKIFF_TRY(out.key, read_pem(tls, "key", read));
+  out.insecure = tls.insecure();
+  out.server_name = tls.server_name();
+  SKIFF_TRY(out.ca, read_pem(tls.ca_data(), tls.ca_file(), read));
+  SKIFF_TRY(out.certificate, read_pem(tls.cert_data(), tls.cert_file(), read));
+  SKIFF_TRY(out.key, read_pem(tls.key_data(), tls.key_file(), read));
   return {};
 }
 
-Result<ExtenderOptions> read_extender(const Value& v, const Configuration::ReadPem& read) {
+Result<ExtenderOptions> read_extender(kubeschedulerv1::Extender v,
+                                      const Configuration::ReadPem& read) {
   SKIFF_CHECK(check_fields(v, "extenders",
                            {"urlPrefix", "filterVerb", "preemptVerb", "prioritizeVerb", "weight",
                             "bindVerb", "enableHTTPS", "tlsConfig", "httpTimeout",
                             "nodeCacheCapable", "managedResources", "ignorable"}));
   ExtenderOptions out;
-  out.url = v["urlPrefix"].as_string();
+  out.url = v.url_prefix();
   while (out.url.ends_with('/')) out.url.pop_back();
   if (!out.url.starts_with("http://") && !out.url.starts_with("https://")) {
     return bad_request("extenders.urlPrefix: expected http://... or https://..., not \"" + out.url +
                        "\"");
   }
-  out.filter_verb = v["filterVerb"].as_string();
-  out.prioritize_verb = v["prioritizeVerb"].as_string();
-  out.bind_verb = v["bindVerb"].as_string();
-  out.weight = v["weight"].as_int(out.prioritize_verb.empty() ? 1 : 0);
-  out.preempt_verb = v["preemptVerb"].as_string();
+  out.filter_verb = v.filter_verb();
+  out.prioritize_verb = v.prioritize_verb();
+  out.bind_verb = v.bind_verb();
+  out.weight = !v.has_weight() && out.prioritize_verb.empty() ? 1 : v.weight();
+  out.preempt_verb = v.preempt_verb();
   if (!out.prioritize_verb.empty() && out.weight < 1) {
     return bad_request("extenders.weight: must have a positive weight applied to it");
   }
-  if (!v["httpTimeout"].as_string().empty()) {
-    SKIFF_TRY(out.timeout, api::parse_go_duration(v["httpTimeout"].as_string()));
+  if (!v.http_timeout().empty()) {
+    SKIFF_TRY(out.timeout, api::parse_go_duration(v.http_timeout()));
   }
-  out.node_cache_capable = v["nodeCacheCapable"].as_bool();
-  out.ignorable = v["ignorable"].as_bool();
-  out.tls = v["enableHTTPS"].as_bool() || out.url.starts_with("https://");
-  SKIFF_CHECK(read_tls(v["tlsConfig"], read, out));
-  for (const Value& managed : v["managedResources"].items()) {
+  out.node_cache_capable = v.node_cache_capable();
+  out.ignorable = v.ignorable();
+  out.tls = v.enable_https() || out.url.starts_with("https://");
+  SKIFF_CHECK(read_tls(v.tls_config(), read, out));
+  for (const auto managed : v.managed_resources()) {
     SKIFF_CHECK(
         check_fields(managed, "extenders.managedResources", {"name", "ignoredByScheduler"}));
-    out.resources.push_back(managed["name"].as_string());
-    if (managed["ignoredByScheduler"].as_bool()) {
-      out.ignored_resources.push_back(managed["name"].as_string());
+    out.resources.push_back(managed.name());
+    if (managed.ignored_by_scheduler()) {
+      out.ignored_resources.push_back(managed.name());
     }
   }
   return out;
@@ -237,9 +242,9 @@ bool Profile::uses(std::string_view point, std::string_view plugin) const {
          std::ranges::find(at->second, plugin, &PluginRef::name) != at->second.end();
 }
 
-Result<Configuration> Configuration::parse(const Value& document, const ReadPem& read) {
-  if (document["apiVersion"].as_string() != kVersion ||
-      document["kind"].as_string() != "KubeSchedulerConfiguration") {
+Result<Configuration> Configuration::parse(const Value& json, const ReadPem& read) {
+  const kubeschedulerv1::KubeSchedulerConfiguration document(json);
+  if (document.api_version() != kVersion || document.kind() != "KubeSchedulerConfiguration") {
     return bad_request(std::string("expected a KubeSchedulerConfiguration of ") + kVersion);
   }
   SKIFF_CHECK(check_fields(
@@ -250,15 +255,17 @@ Result<Configuration> Configuration::parse(const Value& document, const ReadPem&
   Configuration out;
   SKIFF_TRY(out.profiles, read_profiles(document));
   std::size_t binding_extenders = 0;
-  for (const Value& extender : document["extenders"].items()) {
+  for (const auto extender : document.extenders()) {
     SKIFF_TRY(ExtenderOptions options, read_extender(extender, read));
     if (!options.bind_verb.empty() && ++binding_extenders > 1) {
       return bad_request("extenders: only one can have a bindVerb");
     }
     out.extenders.push_back(std::move(options));
   }
-  const std::int64_t first = document["podInitialBackoffSeconds"].as_int(1);
-  const std::int64_t longest = document["podMaxBackoffSeconds"].as_int(10);
+  const std::int64_t first =
+      document.has_pod_initial_backoff_seconds() ? document.pod_initial_backoff_seconds() : 1;
+  const std::int64_t longest =
+      document.has_pod_max_backoff_seconds() ? document.pod_max_backoff_seconds() : 10;
   if (first < 1) return bad_request("podInitialBackoffSeconds: must be greater than 0");
   if (longest < first)
     return bad_request("podMaxBackoffSeconds: must not be less than podInitialBackoffSeconds");

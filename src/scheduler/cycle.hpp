@@ -104,7 +104,8 @@ class CycleCache final : public Snapshot::Observer {
   };
   const Framework& framework_;
   const Snapshot& snapshot_;
-  std::list<Entry> recent_;  // most recently used first
+  // Most recently used first. Not an LruMap, because templates have no key, only same_template().
+  std::list<Entry> recent_;
 };
 
 }  // namespace skiff::scheduler

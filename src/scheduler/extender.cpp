@@ -23,7 +23,7 @@ http::ClientOptions client_options(const ExtenderOptions& o) {
   return out;
 }
 
-// This API uses Go's field names, which Go decodes case-insensitively.
+// This API uses Go's field names, which Go decodes case-insensitively. Typed views do not.
 const Value& field(const Value& document, std::string_view name) {
   static const Value none;
   for (const api::Member& m : document.members()) {

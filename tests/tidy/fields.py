@@ -31,13 +31,10 @@ OTHERS = (
     "kubelet/volumes/csi_checkpoint.cpp",
     "kubelet/devices/device_plugins_checkpoint.cpp",
     "kubelet/devices/resource_claims_checkpoint.cpp",  # node checkpoints
-    "controllers/autoscaling/adapter_metrics.",  # custom.metrics.k8s.io and external.metrics.k8s.io
     "simulated/rules.cpp",  # rules for simulated pods
     "simulated/scenario.cpp",  # the scenario of skiff sim
-    "scheduler/configuration.cpp",  # KubeSchedulerConfiguration
     "scheduler/extender.cpp",  # scheduler extender requests and responses
     "proxy/health",  # health check responses
-    "scheduler/plugins/args.cpp",  # the pluginConfig of a KubeSchedulerConfiguration
     "network/cni",  # the Container Network Interface
     "ingress/config/route_value.cpp",
     "ingress/node/config_tracker.cpp",

@@ -66,7 +66,7 @@ struct Configuration {
   using ReadPem = std::function<Result<std::string>(const std::string& base64, std::string file)>;
   // Fails with bad_request, naming the invalid field. Plugin names are validated later, by
   // Scheduler::check(). `read` is called only for extenders' certificates and keys.
-  static Result<Configuration> parse(const api::Value& document, const ReadPem& read = {});
+  static Result<Configuration> parse(const api::Value& json, const ReadPem& read = {});
 };
 
 }  // namespace skiff::scheduler

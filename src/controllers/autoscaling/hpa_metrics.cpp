@@ -2,14 +2,17 @@
 
 #include <limits>
 
-#include "autoscaling/adapter_metrics.hpp"
+#include "objects.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/schedule.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/api/views/adaptermetrics.hpp"
 #include "skiff/api/views/metrics.hpp"
 
 namespace skiff::controllers {
 namespace {
+
+using api::adaptermetricsv1::MetricValueList;
 
 constexpr Duration kDefaultMetricWindow = 1min;  // used if the adapter reports none
 
@@ -97,13 +100,12 @@ Task<Result<Samples>> MetricsClient::of_pods(std::string ns, std::string pod_sel
   const auto list = co_await get(std::move(path), std::move(query));
   if (!list) co_return fetch_error("custom", list.error());
   Samples out;
-  for (const auto item : adapter_metrics(*list)) {
-    const Value& seconds = item.window_seconds();
+  for (const auto item : MetricValueList(*list).items()) {
     Sample sample;
     sample.value = parse_milli(item.value()).value_or(0);
     sample.at = time_of(item.timestamp()).value_or(WallTime::max());
-    sample.window =
-        seconds.is_int() ? std::chrono::seconds(seconds.as_int()) : kDefaultMetricWindow;
+    sample.window = item.has_window_seconds() ? std::chrono::seconds(item.window_seconds())
+                                              : kDefaultMetricWindow;
     out[item.described_object().name()] = sample;
   }
   if (out.empty()) co_return no_metrics_error("custom");
@@ -120,7 +122,7 @@ Task<Result<std::int64_t>> MetricsClient::of_object(std::string ns, std::string 
   query.emplace_back("metricLabelSelector", selector_text(metric.selector()));
   const auto list = co_await get(std::move(path), std::move(query));
   if (!list) co_return fetch_error("custom", list.error());
-  const auto items = adapter_metrics(*list);
+  const auto items = MetricValueList(*list).items();
   const auto value = parse_milli(items[0].value());
   if (items.size() == 1 && value) co_return *value;
   co_return Error{Code::unavailable, "the custom metrics API server returned " +
@@ -135,9 +137,9 @@ Task<Result<std::int64_t>> MetricsClient::external(std::string ns,
   query.emplace_back("labelSelector", selector_text(metric.selector()));
   const auto list = co_await get(std::move(path), std::move(query));
   if (!list) co_return fetch_error("external", list.error());
-  if (adapter_metrics(*list).empty()) co_return no_metrics_error("external");
+  if (MetricValueList(*list).items().empty()) co_return no_metrics_error("external");
   std::int64_t sum = 0;
-  for (const auto item : adapter_metrics(*list)) {
+  for (const auto item : MetricValueList(*list).items()) {
     const std::int64_t value = parse_milli(item.value()).value_or(0);
     const bool overflows = value > 0 && sum > std::numeric_limits<std::int64_t>::max() - value;
     sum = overflows ? std::numeric_limits<std::int64_t>::max() : sum + value;

@@ -23,7 +23,7 @@ struct WeightedResource {
 struct NodeAffinityArgs {
   NodeAffinityTerms added_affinity;
 
-  static Result<NodeAffinityArgs> parse(const api::Value& args);
+  static Result<NodeAffinityArgs> parse(const api::Value& json);
 };
 
 enum class ScoringStrategy : std::uint8_t {
@@ -38,21 +38,21 @@ struct NodeResourcesFitArgs {
   std::vector<std::pair<std::int64_t, std::int64_t>> shape;  // utilization -> score, both 0..100
   std::vector<std::string> ignored_resources;                // a group ends with '/'
 
-  static Result<NodeResourcesFitArgs> parse(const api::Value& args);
+  static Result<NodeResourcesFitArgs> parse(const api::Value& json);
   static void add_ignored_resource(api::Value& args, const std::string& resource);
 };
 
 struct NodeResourcesBalancedAllocationArgs {
   std::vector<WeightedResource> resources = WeightedResource::defaults();
 
-  static Result<NodeResourcesBalancedAllocationArgs> parse(const api::Value& args);
+  static Result<NodeResourcesBalancedAllocationArgs> parse(const api::Value& json);
 };
 
 struct PodTopologySpreadArgs {
   bool system_defaulted = true;                       // defaultingType is System
   std::vector<SpreadConstraint> default_constraints;  // without selectors
 
-  static Result<PodTopologySpreadArgs> parse(const api::Value& args);
+  static Result<PodTopologySpreadArgs> parse(const api::Value& json);
 };
 
 struct InterPodAffinityArgs {
@@ -61,14 +61,14 @@ struct InterPodAffinityArgs {
   // Applies only to new pods without affinity terms.
   bool ignore_preferred_terms_of_existing_pods = false;
 
-  static Result<InterPodAffinityArgs> parse(const api::Value& args);
+  static Result<InterPodAffinityArgs> parse(const api::Value& json);
 };
 
 // filterTimeout is ignored, because the search has its own limits.
 struct DynamicResourcesArgs {
   Duration binding_timeout = std::chrono::minutes(10);
 
-  static Result<DynamicResourcesArgs> parse(const api::Value& args);
+  static Result<DynamicResourcesArgs> parse(const api::Value& json);
 };
 
 }  // namespace skiff::scheduler::plugins
