@@ -50,6 +50,11 @@ def fetch(module):
     return told.get("Dir"), told.get("Error")
 
 
+def is_established(definition):
+    conditions = definition.get("status", {}).get("conditions") or []
+    return any(c["type"] == "Established" and c["status"] == "True" for c in conditions)
+
+
 class Installation:
     def __init__(self, cluster, name, path, values):
         self.cluster = cluster
@@ -78,8 +83,9 @@ class Installation:
         # Cilium's operator would make its own, when it runs.
         check(definitions or self.name == "cilium", "it brought no definitions")
         for definition in definitions:
-            conditions = {c["type"]: c["status"] for c in definition["status"]["conditions"]}
-            check(conditions.get("Established") == "True", f"{definition['metadata']['name']}: {conditions}")
+            if not is_established(definition):
+                name = definition["metadata"]["name"]
+                wait_for(f"{name} to be established", lambda: is_established(self.cluster.json("get", "crd", name)))
         self.remove()
 
     def remove(self):

@@ -119,7 +119,8 @@ def main():
         merged = json.loads(cluster.kubectl("get", "--raw", "/openapi/v2").stdout)
         check(SCHEMA in merged["definitions"], "OpenAPI v2 without ships")
         check(cluster.json("get", "sh", "batavia")["spec"] == {"flag": "NL"}, "kubectl get sh")
-        user, groups, _ = harbor.askers[-1]
+        # Controllers send requests too.
+        user, groups, _ = [entry for entry in harbor.askers if entry[2].endswith("/ships/batavia")][-1]
         check(user == "system:admin" and "system:masters" in groups, f"{user} {groups}")
         token = cluster.kubectl("create", "token", "default").stdout.strip()
         cluster.kubectl("--token", token, "get", "--raw", f"/apis/{GROUP}/{VERSION}")  # fails if the token is forwarded
@@ -196,7 +197,7 @@ def main():
         refused = cluster.kubectl("get", "ships", ok=False).stderr
         check("unable to handle the request" in refused or "ServiceUnavailable" in refused, refused)
         cluster.kubectl("delete", "apiservice", NAME)
-        wait_for("discovery without the group", lambda: GROUP not in cluster.kubectl("api-versions").stdout, 5)
+        wait_for("discovery without the group", lambda: GROUP not in cluster.kubectl("api-versions").stdout)
 
     return harness.run_steps(
         "aggregation",

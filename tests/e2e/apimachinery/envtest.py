@@ -118,7 +118,7 @@ class TestCluster:
             *flags,
         )
         began = time.monotonic()
-        wait_for("/healthz", lambda: ask("admin", "GET", "/healthz")[0] == 200, 20, 0.02)
+        wait_for("/healthz", lambda: ask("admin", "GET", "/healthz")[0] == 200, pause=0.02)
         return time.monotonic() - began
 
     def tail(self, lines=40):
@@ -172,7 +172,7 @@ def both_start():
         except OSError:
             return False
 
-    wait_for("/health", healthy, 20, 0.02)
+    wait_for("/health", healthy, pause=0.02)
     print(f"     the API server is healthy after {testbed.start_api():.2f} s")
     check(ask("admin", "GET", "/api/v1/namespaces/default")[0] == 200, "no namespace default")
 

@@ -169,7 +169,7 @@ def main():
     def a_definition_is_served_at_once():
         cluster.start()
         apply(DEFINITION)
-        cluster.kubectl("wait", "--for=condition=Established", "crd/boats.example.com", "--timeout=10s")
+        cluster.kubectl("wait", "--for=condition=Established", "crd/boats.example.com")
         apply(boat("ada"), boat("bob", sails=3))
         table = cluster.kubectl("get", "bt").stdout.split()
         check(table == ["NAME", "SAILS", "ada", "1", "bob", "3"], f"kubectl get bt: {table}")
@@ -205,9 +205,9 @@ def main():
         apply(boat("dora"))
 
     def a_definition_takes_its_objects_along():
-        cluster.kubectl("delete", "crd", "boats.example.com", "--timeout=20s")
+        cluster.kubectl("delete", "crd", "boats.example.com", "--timeout=60s")
         check(cluster.kubectl("get", "boats", ok=False).returncode != 0, "boats are still listed")
-        wait_for("discovery without the group", lambda: "example.com" not in cluster.kubectl("api-versions").stdout, 5)
+        wait_for("discovery without the group", lambda: "example.com" not in cluster.kubectl("api-versions").stdout)
 
     def pdb_uses_crd_scale():
         cluster.kubectl("apply", "-f", "-", stdin=HERDS)

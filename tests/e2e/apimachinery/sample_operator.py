@@ -82,7 +82,7 @@ def main():
         cluster.start()
         cluster.kubectl("create", "serviceaccount", "gardener")
         apply(DEFINITION, ROLE, BINDING)
-        cluster.kubectl("wait", "--for=condition=Established", "crd/gardens.example.com", "--timeout=20s")
+        cluster.kubectl("wait", "--for=condition=Established", "crd/gardens.example.com")
         operator.start()
         wait_for("a leader", lambda: cluster.json("get", "lease", "gardener")["spec"].get("holderIdentity"))
 

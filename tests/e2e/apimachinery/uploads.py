@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Streams large requests to pods through the API's proxies, over HTTP/1.1 and HTTP/2, with
 Content-Length and chunked. Backpressure must apply, and the server must buffer almost nothing."""
+import contextlib
 import hashlib
 import http.client
 import json
@@ -219,11 +220,11 @@ def a_client_disconnect_is_cleaned_up():
     files = f"/proc/{cluster.process.pid}/fd"
 
     def open_sockets():
-        return sum(
-            os.readlink(f"{files}/{f}").startswith("socket")
-            for f in os.listdir(files)
-            if os.path.lexists(f"{files}/{f}")
-        )
+        count = 0
+        for name in os.listdir(files):
+            with contextlib.suppress(FileNotFoundError):  # closed since it was listed
+                count += os.readlink(f"{files}/{name}").startswith("socket")
+        return count
 
     before = open_sockets()
     for _ in range(5):
@@ -234,7 +235,7 @@ def a_client_disconnect_is_cleaned_up():
         connection.send(PART)
         connection.sock.shutdown(socket.SHUT_RDWR)
         connection.close()
-    wait_for("its connections are closed", lambda: open_sockets() <= before, 20)
+    wait_for("its connections are closed", lambda: open_sockets() <= before)
 
 
 STEPS = [

@@ -101,6 +101,7 @@ def get_all_lists_the_workload():
     out = cluster.kubectl("describe", "deployment", "web").stdout
     check("ScalingReplicaSet" in out and "3 available" in out, out)
     pod = ready_pods()[0]["metadata"]["name"]
+    wait_for("the pod's Events", lambda: "Started" in cluster.kubectl("events", f"--for=pod/{pod}").stdout)
     out = cluster.kubectl("describe", "pod", pod).stdout
     check("Successfully assigned default/" in out and "Started" in out, out)
     check("Endpoints:" in cluster.kubectl("describe", "service", "web").stdout, "describe service")
@@ -170,7 +171,7 @@ def run_pod(name, image, seconds=30):
         except OSError:
             return False
 
-    wait_for(f"{name} to answer", answers, 10)
+    wait_for(f"{name} to answer", answers)
 
 
 HTTPD = ["sh", "-c", "echo $GREETING from $(hostname); exec httpd -f -p 8000 -h /www"]
@@ -182,7 +183,7 @@ def imported_image():
     cluster.image("import", str(archive))
     check("local/busybox:1" in cluster.image("ls").stdout, "image ls")
     run_pod("imported", "local/busybox:1")
-    out = cluster.kubectl("logs", "imported").stdout
+    out = wait_for("the log", lambda: cluster.kubectl("logs", "imported").stdout)
     check(out == "hello from imported\n", "logs: " + repr(out))
 
 
@@ -191,8 +192,8 @@ def pulled_image():
     try:
         registry.push("team/busybox", "2", HTTPD)
         run_pod("pulled", "127.0.0.1:5000/team/busybox:2")
-        events = cluster.kubectl("get", "events", "--field-selector", "involvedObject.name=pulled").stdout
-        check("Successfully pulled image" in events, events)
+        events = "get", "events", "--field-selector", "involvedObject.name=pulled"
+        wait_for("the Event", lambda: "Successfully pulled image" in cluster.kubectl(*events).stdout)
     finally:
         registry.stop()
 
@@ -229,6 +230,7 @@ def container_ids():
 
 def killed_under_load():
     before = container_ids()
+    wait_for("the shims of deleted pods to exit", lambda: len(cluster.shims()) == len(before))
     shims = sorted(cluster.shims())
     hammer = LoadGenerator(service_ip(), 80)
     acknowledged = []
@@ -260,7 +262,7 @@ def killed_under_load():
     check(container_ids() == before, f"containers changed: {before} -> {container_ids()}")
     check(sorted(cluster.shims()) == shims, "shims changed")
     check(not hammer.errors, f"{len(hammer.errors)} requests failed while the server was down: {hammer.errors[:3]}")
-    wait_for("requests to spread", lambda: len(spread(service_ip(), 80)) == 3, 10)
+    wait_for("requests to spread", lambda: len(spread(service_ip(), 80)) == 3)
 
 
 def upgraded():
@@ -287,9 +289,8 @@ def upgraded():
 def delete_everything():
     cluster.kubectl("delete", "-f", WEB, "--timeout=60s")
     wait_for("no pod", lambda: not cluster.json("get", "pods")["items"], 60)
-    wait_for("no shim", lambda: not cluster.shims(), 10)
-    left = [line for line in open("/proc/mounts") if cluster.state in line]
-    check(not left, f"mounts left: {left}")
+    wait_for("no shim", lambda: not cluster.shims())
+    wait_for("no mount", lambda: cluster.state not in harness.text_of("/proc/mounts"))
 
 
 sys.exit(

@@ -206,8 +206,8 @@ def drop_the_old_ca():
     for server in a, b:
         old.expect(401, "GET", "/api", host=server.ip)
     wait_for("the agent to drop the old CA", lambda: old.send("GET", "/pods", port=10250, host=c.ip)[0] == 401, 60)
-    published = wait_for(
-        "the ConfigMap",
+    wait_for(
+        "only the new CA in the ConfigMap",
         lambda: a.kubectl(
             "-n",
             "kube-system",
@@ -217,9 +217,9 @@ def drop_the_old_ca():
             "-o",
             "jsonpath={.data.client-ca-file}",
             ok=False,
-        ).stdout,
+        ).stdout
+        == seen["new CA"],
     )
-    check(published == seen["new CA"], published)
     check(json.loads(a.get("/skiff/v1/ca")[1])["cluster"] == seen["cluster"], "the cluster's ID changed")
 
 

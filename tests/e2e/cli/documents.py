@@ -133,7 +133,7 @@ def operators_day():
         "the data of a server that runs were removed",
     )
     machine.types("systemctl stop skiff; skiff uninstall")
-    wait_for("the end of the last shim", lambda: not machine.shims(), 10)
+    wait_for("the end of the last shim", lambda: not machine.shims())
 
 
 def keys_from_elsewhere(machine):

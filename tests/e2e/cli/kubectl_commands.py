@@ -59,7 +59,7 @@ run probe --image=local/busybox:1 --restart=Never -i --rm --quiet -- cat => ^sai
 apply -f $DIR/box.yaml => pod/box created
 wait --for=condition=Ready pod/box --timeout=60s => condition met
 get pods,services,deployments -o wide => pod/box +1/1 +Running
-get pods --watch --output-watch-events --request-timeout=1s => ADDED +box
+get pods --watch --output-watch-events --request-timeout=3s => ADDED +box
 describe pod box => Image: +local/busybox:1
 describe deployment web => NewReplicaSet: +web-
 describe service web => Endpoints: +\d+
@@ -201,6 +201,8 @@ spec: {{signerName: kubernetes.io/kube-apiserver-client, usages: [client auth], 
             command, wanted = line.split(" => ")
             if command.startswith("top "):  # usage is measured on demand
                 wait_for("usage", lambda command=command: self.run(self.words(command))[0] == 0, 60, 1)
+            if command.startswith(("logs box", "events ")):  # both are written asynchronously
+                wait_for(command, lambda: re.search(wanted, self.run(self.words(command))[1]))
             code, said = self.run(self.words(command))
             may_fail = command.startswith(("diff ", "get pods --watch"))
             if (code != 0 and not may_fail) or not re.search(wanted.replace("$NODE", self.node), said):

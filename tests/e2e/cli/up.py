@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """`skiff up` and related commands: concurrent and multi-node clusters, as root and rootless, with
 complete cleanup."""
+import contextlib
 import json
 import os
 import pathlib
@@ -125,7 +126,12 @@ def moved_ports_are_shown():
         moved = json.loads(local_cluster.up("status", "-o", "json"))["health"]["movedPorts"]
         check({"port": "TCP/31000", "address": "127.0.0.1:31001", "target": "default/moved:80"} in moved, moved)
         local_cluster.kubectl("wait", "--for=condition=Ready", "pod/moved")
-        check(http_get("127.0.0.1", 7101)[1].strip() == "moved", "the address does not lead to the pod")
+
+        def reaches_the_pod():
+            with contextlib.suppress(OSError):  # without a probe, it is ready before it listens
+                return http_get("127.0.0.1", 7101)[1].strip() == "moved"
+
+        wait_for("a response from the pod", reaches_the_pod)
     local_cluster.kubectl("delete", "service,pod,gateway", "moved")
     wait_for("the ports to close", lambda: "moved" not in local_cluster.up("status"))
 

@@ -240,9 +240,9 @@ def push_and_open_in_a_browser():
     wait_for_version("version-1")
     page = dev.run("chromium", "--headless", "--no-sandbox", "--disable-gpu", "--dump-dom", facts["url"]).stdout
     check("version-1" in page, page)
-    check(
-        dev.get("ingress/shop", ".status.loadBalancer.ingress[*].ip") == "127.0.0.1",
-        "the Ingress shows another address",
+    wait_for(
+        "the address of the Ingress",
+        lambda: dev.get("ingress/shop", ".status.loadBalancer.ingress[*].ip") == "127.0.0.1",
     )
     wait_for("the Ingress to show its port", lambda: "9080" in dev.kubectl("get", "ingress/shop").split())
     dev.kubectl("apply", "-f", "project/gateway.yaml")

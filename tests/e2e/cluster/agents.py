@@ -209,15 +209,14 @@ def ingress_works_on_every_node():
         wait_for(
             f"the shop at {server.name}",
             lambda: "welcome to front-" in subprocess.run(page, capture_output=True, text=True).stdout,
-            20,
         )
     for pod, node in of("front").items():
-        wait_for(f"the queue from {node}", lambda: "queue" in ask(pod, "http://queue/"), 20)
+        wait_for(f"the queue from {node}", lambda: "queue" in ask(pod, "http://queue/"))
     with futures.ThreadPoolExecutor() as pool:  # each waits until it gives up
         heard = list(pool.map(lambda pod: ask(pod, "http://database/"), of("front")))
     check(heard == ["", "", ""], f"the front reaches the database: {heard}")
     for pod, node in of("queue").items():
-        wait_for(f"the database from {node}", lambda: "database" in ask(pod, "http://database/"), 20)
+        wait_for(f"the database from {node}", lambda: "database" in ask(pod, "http://database/"))
     a.kubectl("delete", "namespace", "shop", "--timeout=60s")
 
 

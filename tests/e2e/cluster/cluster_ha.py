@@ -84,7 +84,7 @@ class Load:
         """Returns the longest pause and the number of writes. The pause depends on the machine's load, so it is only printed:
         unit.raft bounds it in virtual time."""
         try:
-            wait_for("more than 10 writes", lambda: len(self.times) > 10, 5)
+            wait_for("more than 10 writes", lambda: len(self.times) > 10)
         finally:
             self.over = True
         for t in self.threads:
@@ -323,7 +323,7 @@ def a_leader_that_leaves_hands_over():
 
 def keys_are_rotated_everywhere():
     testbed.command("encryption", "rotate")
-    wait_for("everything rewritten", lambda: "re-encrypting" not in testbed.command("encryption", "status").stdout, 20)
+    wait_for("everything rewritten", lambda: "re-encrypting" not in testbed.command("encryption", "status").stdout)
     firsts = {json.loads(s.get("/skiff/v1/encryption")[1])["encrypting"] for s in (a, b, c)}
     check(len(firsts) == 1, f"different keys: {firsts}")
     check(
@@ -344,7 +344,7 @@ def keys_are_rotated_everywhere():
 def without_a_quorum():
     for s in (b, c):
         s.kill()
-    wait_for("no quorum", lambda: not testbed.status()["quorum"], 10)
+    wait_for("no quorum", lambda: not testbed.status()["quorum"])
     status, body, _ = a.get(f"{MAPS}/before", timeout=30)
     check(status == 503, f"consistent read: {status} {body}")
     status, body, _ = a.get(f"{MAPS}/before?resourceVersion=0")
@@ -384,7 +384,7 @@ def three_again_and_back_to_one():
     nothing_lost()
     for s in (c, b):
         testbed.command("server", "remove", s.name)
-        wait_for(f"{s.name} ends", lambda s=s: s.process.poll() is not None, 20)
+        wait_for(f"{s.name} ends", lambda s=s: s.process.poll() is not None)
         line = s.refused()
         check("was removed from its cluster" in line, line)
     testbed.whole(1)

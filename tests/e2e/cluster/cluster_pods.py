@@ -91,7 +91,7 @@ def ranges():
 
 def three_servers_come_up():
     a.start("--cluster-init")
-    wait_for("the first node's range", lambda: ranges().get("a"), 10)
+    wait_for("the first node's range", lambda: ranges().get("a"))
     check(ranges() == {"a": "10.42.0.0/24"}, str(ranges()))
     token = testbed.command("token", "create").stdout.strip()
     for server in (b, c):
@@ -105,12 +105,12 @@ def three_servers_come_up():
             for n in nodes
         )
 
-    wait_for("three nodes", ready, 20)
+    wait_for("three nodes", ready)
     given = ranges()
     check(len(set(given.values())) == 3 and all(given.values()), str(given))
     for server in testbed.servers.values():
         wanted = sorted(f"{given[o.name]} via {o.ip}" for o in testbed.others(server))
-        wait_for(f"routes of {server.name}", lambda s=server, w=wanted: routes(s) == w, 10)
+        wait_for(f"routes of {server.name}", lambda s=server, w=wanted: routes(s) == w)
 
 
 def pods_land_on_all_three():
@@ -193,7 +193,6 @@ def services_spread_over_all():
             f"the proxy of {server.name}",
             lambda s=server: fetch(s, f"http://{service}/") in names
             and fetch(s, f"http://127.0.0.1:{NODE_PORT}/") in names,
-            10,
         )
         spread(lambda s=server: fetch(s, f"http://{service}/"), names)
         spread(lambda s=server: fetch(s, f"http://127.0.0.1:{NODE_PORT}/"), names)
@@ -215,7 +214,7 @@ def routes_are_kept():
         ["add", "10.42.78.0/24", "via", c.ip],
     ):
         subprocess.run(["ip", "-n", a.space, "route"] + words, check=True)
-    wait_for("routes put right", lambda: routes(a) == wanted, 10)
+    wait_for("routes put right", lambda: routes(a) == wanted)
     left = subprocess.run(["ip", "-n", a.space, "route"], capture_output=True, text=True).stdout
     check("10.42.78.0/24" in left, left)
 
@@ -228,7 +227,7 @@ def a_killed_server_finds_its_pods():
     check(fetch(c, f"http://{ip}:{PORT}/") == name, "a pod died with its server")
     b.start()
     testbed.whole()
-    wait_for("the same pods", lambda: sorted(pods()) == before, 20)
+    wait_for("the same pods", lambda: sorted(pods()) == before)
     check(fetch(c, f"http://{ip}:{PORT}/") == name, "a pod is out of reach")
 
 
@@ -240,14 +239,14 @@ def without_a_quorum():
     words = "pod network ready"
     seen = a.tail(10_000).count(words)
     a.begin()
-    wait_for("the pod network", lambda: a.tail(10_000).count(words) > seen, 20)
+    wait_for("the pod network", lambda: a.tail(10_000).count(words) > seen)
     check(a.get("/readyz")[0] != 200, "ready without a quorum")
     for name, ip, _ in before:
         check(fetch(a, f"http://{ip}:{PORT}/") == name, f"{name} is out of reach")
     b.start()
     c.start()
     testbed.whole()
-    wait_for("the same pods", lambda: sorted(pods()) == before, 20)
+    wait_for("the same pods", lambda: sorted(pods()) == before)
 
 
 def a_machine_is_lost():
@@ -261,7 +260,7 @@ def a_machine_is_lost():
     for name, ip, _ in left:
         for server in (a, b):
             check(fetch(server, f"http://{ip}:{PORT}/") == name, f"{name} from {server.name}")
-    wait_for("a leader of those left", lambda: a.get("/readyz")[0] == 200 and b.get("/readyz")[0] == 200, 20)
+    wait_for("a leader of those left", lambda: a.get("/readyz")[0] == 200 and b.get("/readyz")[0] == 200)
 
     def noticed():
         slices = objects("endpointslices", b)
@@ -279,12 +278,12 @@ def a_machine_is_lost():
     names = {name for name, _, _ in left}
     service = json.loads(b.kubectl("get", "service", "web", "-o", "json").stdout)["spec"]["clusterIP"]
     for server in (a, b):
-        wait_for("the proxy", lambda s=server: all(fetch(s, f"http://{service}/", 1) in names for _ in range(10)), 10)
+        wait_for("the proxy", lambda s=server: all(fetch(s, f"http://{service}/", 1) in names for _ in range(10)))
         spread(lambda s=server: fetch(s, f"http://{service}/"), names)
     # Its Node is taken away: so is the way there.
     b.kubectl("delete", "node", "c")
     for server in (a, b):
-        wait_for(f"routes of {server.name}", lambda s=server: len(routes(s)) == 1, 10)
+        wait_for(f"routes of {server.name}", lambda s=server: len(routes(s)) == 1)
 
 
 STEPS = [

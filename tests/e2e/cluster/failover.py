@@ -116,7 +116,7 @@ def run_pods(name, at, nodes=agents):
                 "containers": [{"name": "c", "image": "skiff/demo", "imagePullPolicy": "Never"}],
             },
         }
-        wait_for("a new pod", lambda: at.ask("POST", PODS, pod)[0] in (201, 409), 10)
+        wait_for("a new pod", lambda: at.ask("POST", PODS, pod)[0] in (201, 409))
     for node in nodes:
         wait_for(f"the pod on {node.name}", lambda: running(f"{name}-{node.name}"), 20)
 
@@ -146,7 +146,7 @@ def fail_over(name, fault):
     wait_for("the end of the pods' watches", lambda: all(len(w.lines) > 1 for w in watching), 20)
     print(f"     the pods' watches had ended after {time.monotonic() - began:.1f} s")
     # A server that is cut off may end its watches before the leader has removed it.
-    wait_for("two endpoints", lambda: endpoints(other) == {s.ip for s in testbed.others(failed)}, 10)
+    wait_for("two endpoints", lambda: endpoints(other) == {s.ip for s in testbed.others(failed)})
     for watcher in watching:
         check(watcher.lines == ["watching", failed.name], f"watches that ended: {watcher.lines}")
         watcher.stop()
@@ -165,7 +165,7 @@ def agents_learn_of_servers_that_join_later():
         server.start(*join)
     await_recovery()
     for agent in agents:
-        wait_for("the server list", lambda: len(harness.text_of(agent.data / "servers").split()) == 3, 15)
+        wait_for("the server list", lambda: len(harness.text_of(agent.data / "servers").split()) == 3)
 
 
 def a_server_is_cut_off_from_the_others():

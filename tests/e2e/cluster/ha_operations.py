@@ -29,6 +29,16 @@ def status(at):
     return testbed.command("status", at=at.name).stdout
 
 
+def wait_for_status(at, *patterns):
+    """Returns the first status that matches all patterns."""
+
+    def matches():
+        shown = status(at)
+        return all(re.search(pattern, shown) for pattern in patterns) and shown
+
+    return wait_for(f"{patterns} in the status of {at.name}", matches)
+
+
 def join(*servers):
     token = testbed.command("token", "create").stdout.strip()
     for server in servers:
@@ -53,14 +63,14 @@ def a_full_disk_is_reported_by_every_server():
             pass
     for i in range(6):  # more than a segment of the Raft log
         wait_for("a write", lambda: write(a, f"large-{i}", 900_000) or a.get(f"{MAPS}/large-{i}")[0] == 200)
-    wait_for("/readyz fails", lambda: c.get("/readyz")[0] == 500, 10)
+    wait_for("/readyz fails", lambda: c.get("/readyz")[0] == 500)
     check(c.get("/livez")[0] == 200, "/livez fails")
     for server in (a, c):
-        shown = status(server)
-        check(re.search("! server c is unhealthy: .*the disk is full", shown) and CALM not in shown, shown)
+        shown = wait_for_status(server, "! server c is unhealthy: .*the disk is full")
+        check(CALM not in shown, shown)
     (c.data / "filler").unlink()
-    wait_for("/readyz recovers", lambda: c.get("/readyz")[0] == 200, 10)
-    wait_for("the warning ends", lambda: "unhealthy" not in status(a), 10)
+    wait_for("/readyz recovers", lambda: c.get("/readyz")[0] == 200)
+    wait_for("the warning ends", lambda: "unhealthy" not in status(a))
 
 
 def a_removal_cannot_destroy_the_quorum():
@@ -71,8 +81,7 @@ def a_removal_cannot_destroy_the_quorum():
         refused.returncode != 0 and "would lose its quorum" in refused.stderr and b.ip in refused.stderr, refused.stderr
     )
     check(write(a, "still-writable"), "the quorum is lost")
-    shown = status(c)
-    check("! server b is unhealthy" in shown and "skiff server remove b" in shown, shown)
+    wait_for_status(c, "! server b is unhealthy", "skiff server remove b")
     testbed.command("server", "remove", "b")
     b.wipe()
     join(b)
@@ -80,7 +89,7 @@ def a_removal_cannot_destroy_the_quorum():
 
 def a_server_that_removed_itself_joins_again():
     testbed.command("server", "remove", "b", at="b")
-    wait_for("b ends", lambda: b.process.poll() is not None, 20)
+    wait_for("b ends", lambda: b.process.poll() is not None)
     check("empty --data-dir" in b.refused(), "b starts")
     b.wipe()
     join(b)
@@ -176,14 +185,8 @@ def a_snapshot_of_three_servers_is_restored():
     for server in (b, c):
         server.kill()
         server.wipe()
-    wait_for("the report of the lost quorum", lambda: "NO QUORUM" in status(a), 10)
-    shown = status(a)
-    check(
-        "! server b is unhealthy" in shown
-        and "! server c is unhealthy" in shown
-        and "skiff server remove" not in shown,
-        shown,
-    )
+    shown = wait_for_status(a, "NO QUORUM", "! server b is unhealthy", "! server c is unhealthy")
+    check("skiff server remove" not in shown, shown)
     a.kill()
     testbed.command("snapshot", "save", str(a.data / "snapshots" / "skiff-20260101T000000Z-r1.snapshot"))
     (a.data / "state.db").unlink()

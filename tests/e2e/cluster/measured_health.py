@@ -188,7 +188,7 @@ def every_fault_is_reported_until_it_is_repaired():
                 check(GREEN not in shown, f"green although {name}")
                 return re.search("^! .*node " + warning, shown, re.M)
 
-            wait_for(name, reported, 20)
+            wait_for(name, reported)
         wait_until_green(f"the repair of: {name}")
 
 
@@ -285,7 +285,8 @@ def an_agent_behind_nat_is_no_alarm():
 def check_starts_a_container_and_removes_it():
     shown = testbed.command("check", ok=False).stdout
     check(re.search("^ok +container: started", shown, re.M), shown)
-    check(not list(pathlib.Path("/run").glob("skiff-check*")), "files are left")
+    left = list(pathlib.Path("/run").glob("skiff-check*"))  # other tests run the command too
+    wait_for(f"the removal of {left}", lambda: not any(path.exists() for path in left))
     # Every other requirement is met.
     inject = ["strace", "-f", "-o", "/dev/null", "-e", "trace=pivot_root", "-e", "inject=pivot_root:error=EINVAL"]
     done = subprocess.run([*inject, SKIFF, "check", "--data-dir", str(a.data)], capture_output=True, text=True)

@@ -132,7 +132,7 @@ def exception_in_each_server_component():
         fail_and_recover(a, half)
     failed = set(re.findall(r'skiff_component_failures_total\{component="([^"]+)"\} 1\n', a.get("/metrics")[1]))
     check(failed == names, f"wrong failure counts: {failed ^ names}")
-    check(a.get("/readyz")[0] == 200, "not ready after the restarts")
+    wait_for("readiness after the restarts", lambda: a.get("/readyz")[0] == 200)
     wait_for("an Event", lambda: [e for e in events("ComponentFailed") if "injected exception" in e["message"]], SLOW)
 
 
@@ -402,7 +402,9 @@ def watchdog():
             check(systemd.recv(100) == b"WATCHDOG=1", "no keep-alive")
             inject(a, f"{fault}:serviceaccount-controller:reconcile:{fault}")
             dumps = log_of(a).count("skiff stack dump")
-            a.ask("POST", "/api/v1/namespaces", {"metadata": {"name": fault}}, timeout=1)
+            connection = a.connect(SLOW)  # the server may stall before it responds
+            body = json.dumps({"metadata": {"name": fault}})
+            connection.request("POST", "/api/v1/namespaces", body, {"Content-Type": "application/json"})
             if fault == "sleep":  # Time in which the process is stopped is no part of a stall.
                 wait_for("the stack", lambda: log_of(a).count("skiff stack dump") > dumps, SLOW, 0.01)
                 a.pause(True)

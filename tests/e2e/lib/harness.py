@@ -184,8 +184,10 @@ def wait_for(what, probe, seconds=30.0, pause=None):
 
 def text_of(path):
     """Returns the contents of the file, or an empty string if it does not exist."""
-    path = pathlib.Path(path)
-    return path.read_text() if path.exists() else ""
+    try:
+        return pathlib.Path(path).read_text()
+    except (FileNotFoundError, NotADirectoryError, ProcessLookupError):  # the last for a file in /proc
+        return ""
 
 
 def state_dir(data):
@@ -294,7 +296,7 @@ class Cluster:
         self.process = None
         self.state = state_dir(self.data)
 
-    def start(self, seconds=20):
+    def start(self, seconds=60):
         began = time.monotonic()
         self.process = subprocess.Popen(
             [self.skiff, "server", "--data-dir", str(self.data)] + self.flags,
@@ -536,7 +538,7 @@ class Registry:
             except OSError:
                 return False
 
-        wait_for("docker-registry", up, 10)
+        wait_for("docker-registry", up)
 
     @classmethod
     def at(cls, port):

@@ -1,4 +1,5 @@
 """Machines to install skiff on: processes with a network, a host name, and an /etc, /usr/local, /run and /var/lib/skiff of their own."""
+import contextlib
 import os
 import pathlib
 import re
@@ -59,8 +60,8 @@ if sys.argv[1] == "save":
 # display something, and runs a server in its own terminal, stopping it before starting another.
 HABITS = """
 sudo() { "$@"; }
-curl() { for i in $(seq 100); do command curl -fsS "$@" && return; sleep 0.1; done; return 1; }
-look_at() { command timeout -s INT 2 skiff "$@" | grep "$sign"; }
+curl() { for i in $(seq 300); do command curl -fsS "$@" && return; sleep 0.1; done; return 1; }
+look_at() { for limit in 2 20; do command timeout -s INT $limit skiff "$@" | grep "$sign" && return; done; return 1; }
 leave_running() {
   systemctl stop skiff
   : >$HOME/log
@@ -198,7 +199,8 @@ class Machine(ShellUser):
         finally:
             left = subprocess.run(["ip", "netns", "pids", self.space], capture_output=True, text=True).stdout.split()
             for pid in {*map(int, left), *self.shims()}:
-                os.kill(pid, signal.SIGKILL)
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
             self.holder.wait()
             subprocess.run(["ip", "netns", "del", self.space])
             shutil.rmtree(self.home, ignore_errors=True)

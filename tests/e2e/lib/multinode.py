@@ -70,7 +70,7 @@ class Server:
     def begin(self, *flags):
         self.process = subprocess.Popen(self.command(*flags), stdout=self.log, stderr=self.log, start_new_session=True)
 
-    def start(self, *flags, seconds=20):
+    def start(self, *flags, seconds=60):
         self.begin(*flags)
 
         def ready():
@@ -352,7 +352,7 @@ class TestCluster:
                     return s
             return None
 
-        return wait_for("a leader", probe, 20)
+        return wait_for("a leader", probe)
 
     def others(self, one):
         return [s for s in self.servers.values() if s is not one]

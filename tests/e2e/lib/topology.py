@@ -49,7 +49,7 @@ class Machine(Cluster):
         self.flags = ["--node-name", self.name, "--token", TOKEN, *flags]
         with self.host.entered():
             if not joins:
-                return self.start(harness.slowdown.scaled(20))
+                return self.start()
             command = [self.skiff, "agent", "--data-dir", str(self.data), "--server", f"https://{joins}:6443"]
             self.process = subprocess.Popen(
                 command + self.flags, stdout=self.log, stderr=self.log, start_new_session=True

@@ -60,7 +60,7 @@ def appended_plugins_run():
     check(somaxconn("chained") == "501", somaxconn("chained"))
     check("05-other.conf" in node.log_text(), "the ignored configuration is not logged")
     wait_for("the pod", lambda: node.pods["early"].get(node.pods["chained"].ip) == "chained")
-    check(node.pods["chained"].resolves(), "no DNS")
+    wait_for("DNS", node.pods["chained"].resolves)
 
 
 def a_configuration_in_front_wins_and_policies_apply():
@@ -69,7 +69,7 @@ def a_configuration_in_front_wins_and_policies_apply():
     node.run_pods(front="closed")
     check(somaxconn("front") == "502", somaxconn("front"))
     wait_for("the policy", lambda: node.pods["early"].get(node.pods["front"].ip) is None)
-    check(node.host.get(node.pods["front"].ip) == "front", "the node does not reach the pod")
+    check(node.host.get(node.pods["front"].ip, timeout=10) == "front", "the node does not reach the pod")
 
 
 def a_restart_keeps_pods_and_configuration():
@@ -79,7 +79,7 @@ def a_restart_keeps_pods_and_configuration():
     node.run_pods(later="web")
     check(OWN.read_text() == before and somaxconn("later") == "502", OWN.read_text())
     check(somaxconn("early") not in ("501", "502"), "the plugins ran for a pod that had its network")
-    check(node.pods["early"].get(node.pods["chained"].ip) == "chained", "the pods have lost their network")
+    check(node.pods["early"].get(node.pods["chained"].ip, timeout=10) == "chained", "the pods have lost their network")
     node.kubectl("delete", "pods", "chained", "front", "later")
     wait_for("the interfaces to go", lambda: veths() == 1 and not list((node.data / "cni").iterdir()))
 

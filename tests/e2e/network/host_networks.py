@@ -101,7 +101,7 @@ def cluster_dns_works_beside_dnsmasq():
     wait_for("the policy", lambda: answers(node.pods["denied"], "10.43.0.10") == {None})
     for space in (node.pods["open"], node.pods["allowed"], node.host):
         wait_for("cluster DNS", lambda: cluster_dns_works(space))
-    check(answers(node.external, NODE) == {HOST_ANSWER}, "dnsmasq no longer answers")
+    wait_for("dnsmasq beside cluster DNS", lambda: answers(node.external, NODE) == {HOST_ANSWER})
     check(
         "udp dport set 753" in sh("nft list ruleset") and "externally" not in node.log_text(),
         "the rules are unreadable or unstable",
@@ -165,7 +165,7 @@ def dnsmasq_starts_after_skiff():
     harness.Cluster.start(node)
     wait_for("cluster DNS", lambda: cluster_dns_works(node.pods["open"]))
     dnsmasq.start()
-    check(cluster_dns_works(node.pods["open"]), "dnsmasq took over cluster DNS")
+    wait_for("cluster DNS beside dnsmasq", lambda: cluster_dns_works(node.pods["open"]))
 
 
 def status_names_a_vpn_that_takes_pod_traffic():

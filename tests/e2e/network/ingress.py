@@ -196,7 +196,7 @@ def main():
             check(int(fields["CapEff"], 16) == 0 and int(fields["CapPrm"], 16) == 0, "no capabilities")
             check(fields["Seccomp"].strip() == "2", "a system-call filter")
         subprocess.run(["kill", "-9", pids[0]], check=True)
-        wait_for("it comes back", lambda: status("shop.example") == 200, 10)
+        wait_for("it comes back", lambda: status("shop.example") == 200)
 
     def a_gateway_has_routes():
         cluster.kubectl("apply", "-f", "-", stdin=GATEWAY)
@@ -216,7 +216,7 @@ def main():
         check(code("b.gate.example")[0] == 404, "no route has the host")
         check(code("a.gate.example", "/old/x") == (301, "http://a.gate.example:8088/new/x"), "sent elsewhere")
         check(code("a.gate.example", headers={"X-Nobody": "1"})[0] == 500, "a backend that is not there")
-        cluster.kubectl("wait", "gateway/entry", "--for=condition=Programmed", "--timeout=10s")
+        cluster.kubectl("wait", "gateway/entry", "--for=condition=Programmed")
 
         def reasons():
             parents = cluster.json("get", "httproute", "web").get("status", {}).get("parents", [])

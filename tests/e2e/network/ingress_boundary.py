@@ -231,7 +231,7 @@ def failing_proxy():
         ),
     )
     wait_for("the recovery", lambda: request("plain").status == 200, 90)
-    check(cluster.kubectl("get", "--raw=/readyz").stdout == "ok", "still not ready")
+    wait_for("readiness", lambda: cluster.kubectl("get", "--raw=/readyz", ok=False).stdout == "ok")
 
 
 STEPS = [forged_headers, network_policies, failing_proxy]

@@ -110,7 +110,8 @@ def an_ingress_and_a_gateway_wait_for_a_load_balancer():
         {"apiVersion": "gateway.networking.k8s.io/v1", "kind": "Gateway", "metadata": {"name": "g"}, "spec": spec}
     )
     wait_for("the listener's status", lambda: "in use by Service default/web" in str(node.json("get", "gateway", "g")))
-    check(node.external.get(NODE, 80) == node.external.get(NODE, 81) == "web", "a load balancer has lost its port")
+    for port in 80, 81:
+        check(node.external.get(NODE, port, timeout=10) == "web", f"a load balancer has lost port {port}")
     node.kubectl("delete", "services", "nginx", "web")
     wait_for("both", lambda: ingress_answers() and ingress_answers(81) and addresses("ingress", "site") == [NODE])
 

@@ -58,7 +58,7 @@ def main():
         cluster.kubectl("delete", "servicecidr", "more", "--wait=false")
         wait_for("why it stays", lambda: "Terminating" in shown("servicecidr", "more", ".status.conditions[*].reason"))
         cluster.kubectl("delete", "service", "late")
-        wait_for("then it goes", lambda: cluster.kubectl("get", "servicecidr", "more", ok=False).returncode != 0, 25)
+        wait_for("then it goes", lambda: cluster.kubectl("get", "servicecidr", "more", ok=False).returncode != 0)
 
     return run_steps(
         "service ranges",

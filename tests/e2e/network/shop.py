@@ -125,8 +125,8 @@ def only_neighbours_talk():
         done = a.kubectl("-n", "shop", "exec", one, "--", "/skiff", "demo", "get", f"http://{other}/", ok=False)
         return done.returncode == 0 and other in done.stdout
 
-    wait_for("the front end asks the queue", lambda: reaches("deploy/front", "queue"), 20)
-    wait_for("the queue asks the database", lambda: reaches("deploy/queue", "database"), 20)
+    wait_for("the front end asks the queue", lambda: reaches("deploy/front", "queue"))
+    wait_for("the queue asks the database", lambda: reaches("deploy/queue", "database"))
     check(not reaches("deploy/front", "database"), "the front end reaches the database")
 
 

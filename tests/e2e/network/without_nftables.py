@@ -93,8 +93,8 @@ def services_route_to_all_endpoints():
         *(endpoint(name, port) for name in ("tcp", "sticky") for port in PORTS),
         *(endpoint("udp", port, protocol="UDP") for port in PORTS),
     )
-    wait_for("both answer", lambda: {ask(TCP) for _ in range(30)} == set(PORTS), 10)
-    wait_for("with affinity one does", lambda: ask(STICKY), 10)
+    wait_for("both answer", lambda: {ask(TCP) for _ in range(30)} == set(PORTS))
+    wait_for("with affinity one does", lambda: ask(STICKY))
     check(len({ask(STICKY) for _ in range(30)}) == 1, "a client is led elsewhere in spite of affinity")
     try:
         socket.create_connection((EMPTY, 80), 3).close()
@@ -105,10 +105,10 @@ def services_route_to_all_endpoints():
 
 def udp_flows_leave_removed_endpoints():
     client = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-    first = wait_for("an answer", lambda: ask_udp(client), 10)
+    first = wait_for("an answer", lambda: ask_udp(client))
     check({ask_udp(client) for _ in range(10)} == {first}, "a client's datagrams go here and there")
     apply(endpoint("udp", first, ready=False, protocol="UDP"))
-    wait_for("the other answers", lambda: ask_udp(client) == sum(PORTS) - first, 10)
+    wait_for("the other answers", lambda: ask_udp(client) == sum(PORTS) - first)
 
 
 def the_link_to_service_ips_is_restored():
@@ -139,12 +139,12 @@ def no_request_is_lost_or_misrouted():
     try:
         for port in PORTS * 2:
             apply(endpoint("tcp", port, ready=False))
-            time.sleep(0.5)
+            wait_for("the removal of the endpoint", lambda: all(ask(TCP) != port for _ in range(100)))
             before = asked[port]
             time.sleep(1)
             check(asked[port] == before, f"{asked[port] - before} requests for an endpoint that is not ready")
             apply(endpoint("tcp", port))
-            time.sleep(0.5)
+            wait_for("the return of the endpoint", lambda: any(ask(TCP) == port for _ in range(10)))
     finally:
         over.set()
         for visitor in traffic:

@@ -107,7 +107,7 @@ def a_driver_registers():
         stdout=open(log_file, "ab"),
         stderr=subprocess.STDOUT,
     )
-    wait_for("registered", lambda: calls("registered"), 20)
+    wait_for("registered", lambda: calls("registered"))
     check(calls("registered")[0]["ok"], str(calls("registered")))
     publish()
     apply(
@@ -152,16 +152,14 @@ def an_unhealthy_device_is_reported():
         found = statuses["box"].get("allocatedResourcesStatus", [])
         return [(s["name"], r["health"], r.get("message")) for s in found for r in s["resources"]]
 
-    wait_for("a healthy device", lambda: health() == [("claim:device/gpu", "Healthy", None)], 20)
+    wait_for("a healthy device", lambda: health() == [("claim:device/gpu", "Healthy", None)])
     driver.send_signal(signal.SIGUSR1)
-    wait_for("a sick device", lambda: health() == [("claim:device/gpu", "Unhealthy", "too hot")], 20)
+    wait_for("a sick device", lambda: health() == [("claim:device/gpu", "Unhealthy", "too hot")])
 
 
 def the_next_waits():
     apply(pod("second"))
-    wait_for(
-        "a reason", lambda: "cannot allocate all claims" in cluster.kubectl("describe", "pod", "second").stdout, 20
-    )
+    wait_for("a reason", lambda: "cannot allocate all claims" in cluster.kubectl("describe", "pod", "second").stdout)
     why = cluster.skiff_command("why", "second", "--kubeconfig", str(cluster.kubeconfig)).stdout
     check("1 of 1 devices match, 0 of them free" in why, why)
 
@@ -169,7 +167,7 @@ def the_next_waits():
 def device_allocations_survive_sigkill():
     cluster.kill()
     cluster.start()
-    wait_for("the driver again", lambda: len(calls("registered")) == 2, 20)
+    wait_for("the driver again", lambda: len(calls("registered")) == 2)
     publish()
     cluster.kubectl("exec", "first", "-c", "box", "--", "kill", "1", ok=False)
     wait_for(
@@ -192,7 +190,7 @@ def a_released_device_is_reallocated():
 def a_device_with_hooks_is_refused():
     cluster.kubectl("delete", "pod", "second", "--timeout=60s")
     apply(pod("hooked", "echo $(cat /by-a-hook); sleep 1000"))
-    wait_for("the refusal", lambda: "has hooks" in cluster.kubectl("describe", "pod", "hooked").stdout, 20)
+    wait_for("the refusal", lambda: "has hooks" in cluster.kubectl("describe", "pod", "hooked").stdout)
     cluster.kubectl("delete", "pod", "hooked", "--timeout=60s")
 
 
@@ -201,6 +199,7 @@ def a_terminated_pod_releases_its_device():
     for name in ("third", "fourth"):
         cluster.kubectl("wait", "--for=jsonpath={.status.phase}=Succeeded", f"pod/{name}", "--timeout=60s")
     wait_for("no claims", lambda: not cluster.json("get", "resourceclaims")["items"])
+    wait_for("the release of each device", lambda: len(calls("unprepare")) >= 5)
     check(len(calls("unprepare")) == 5, str(calls("unprepare")))
 
 

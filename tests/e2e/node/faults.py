@@ -62,8 +62,7 @@ def shim_of(name):
     id = status(name)["containerStatuses"][0]["containerID"].split("//")[1]
     for shim in cluster.shims():
         for child in children_of(shim):
-            groups = pathlib.Path(f"/proc/{child}/cgroup")
-            if groups.exists() and id in groups.read_text():
+            if id in harness.text_of(f"/proc/{child}/cgroup"):
                 return shim, child
     raise harness.Failure(f"no process of {name} found")
 
@@ -105,7 +104,7 @@ def start():
     apply(pod("first", "true", "Never"))
     cluster.kubectl("wait", "--for=jsonpath={.status.phase}=Succeeded", "pod/first", "--timeout=60s")
     cluster.kubectl("delete", "pod", "first")
-    wait_for("the first pod's end", lambda: count_leftovers()["sandboxes"] == 0 and not cluster.shims())
+    wait_for("the first pod's end", lambda: not any(n for kind, n in count_leftovers().items() if kind != "mounts"))
     before.update(count_leftovers())
 
 
@@ -133,8 +132,7 @@ def a_killed_shim_terminates_its_pod():
                 return False  # the status is of before
 
         wait_for(f"{name} runs in a new sandbox", moved, 60)
-        gone = pathlib.Path(f"/proc/{child}/cgroup")
-        check(not gone.exists() or "skiff" not in gone.read_text(), f"{name}: a process outlived its shim")
+        check("skiff" not in harness.text_of(f"/proc/{child}/cgroup"), f"{name}: a process outlived its shim")
 
 
 def a_server_is_killed_while_pods_come_and_go():
@@ -231,7 +229,7 @@ def the_machine_gets_another_address():
 
 def nothing_is_left():
     cluster.kubectl("delete", "pod", "-l", "test=faults", "--timeout=60s")
-    wait_for("no trace", lambda: count_leftovers() == before, 20)
+    wait_for("no trace", lambda: count_leftovers() == before)
 
 
 STEPS = [

@@ -2,6 +2,7 @@
 """Agent node failures: the agent, shims and server are killed at each stage of a pod's lifecycle,
 and disk, inodes and PIDs are exhausted. The pod reaches the state in its spec, Events report the
 problem, other pods are unaffected, and nothing leaks."""
+import contextlib
 import json
 import os
 import signal
@@ -119,7 +120,8 @@ def kill_server():
 
 def kill_shim():
     for shim in set(harness.shims_of(b.state)) - spared:
-        os.kill(shim, signal.SIGKILL)
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(shim, signal.SIGKILL)
 
 
 def a_node_marked_unreachable_recovers():

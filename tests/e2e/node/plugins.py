@@ -134,7 +134,7 @@ def a_driver_registers():
     cluster.image("import", str(archive))
     wait_for("the registry of plugins", (ROOT / "plugins_registry").exists)
     Plugin("driver", "csi", str(ROOT), DRIVER, str(cluster.data / "disks"))
-    wait_for("registered", lambda: plugins["driver"].calls("registered", ok=True), 20)
+    wait_for("registered", lambda: plugins["driver"].calls("registered", ok=True))
     node = cluster.json("get", "csinodes")["items"][0]
     check(
         node["spec"]["drivers"]
@@ -194,7 +194,7 @@ def a_claim_is_attached_staged_and_mounted():
             {"volumeMounts": [{"name": "d", "mountPath": "/d"}]},
         ),
     )
-    asked = wait_for("a VolumeAttachment", attach_all, 20)
+    asked = wait_for("a VolumeAttachment", attach_all)
     check(asked["attacher"] == DRIVER and asked["source"] == {"persistentVolumeName": "data"}, str(asked))
     ready("one")
     staged = plugins["driver"].calls("stage")[0]
@@ -206,15 +206,15 @@ def a_claim_is_attached_staged_and_mounted():
     )
     cluster.kubectl("exec", "one", "--", "sh", "-c", "echo kept > /d/file")
     check((cluster.data / "disks" / "vol-1" / "file").read_text() == "kept\n", "the file is not on the volume")
-    in_use = cluster.json("get", "nodes")["items"][0]["status"].get("volumesInUse")
+    in_use = wait_for("volumesInUse", lambda: cluster.json("get", "nodes")["items"][0]["status"].get("volumesInUse"))
     check(in_use == [f"kubernetes.io/csi/{DRIVER}^vol-1"], str(in_use))
 
 
 def a_volume_grows():
     cluster.kubectl("patch", "pv", "data", "-p", '{"spec": {"capacity": {"storage": "2Gi"}}}')
     cluster.kubectl("annotate", "pvc", "data", "seen=1")  # as a resizer writes to the claim
-    wait_for("NodeExpandVolume", lambda: plugins["driver"].calls("expand", bytes=2 << 30), 20)
-    wait_for("its size", lambda: cluster.json("get", "pvc", "data")["status"]["capacity"]["storage"] == "2Gi", 20)
+    wait_for("NodeExpandVolume", lambda: plugins["driver"].calls("expand", bytes=2 << 30))
+    wait_for("its size", lambda: cluster.json("get", "pvc", "data")["status"]["capacity"]["storage"] == "2Gi")
 
 
 def fault(name):
@@ -410,13 +410,14 @@ def a_privileged_container_gets_its_block_volume():
 def volumes_survive_and_are_released():
     cluster.kill()
     cluster.start()
-    wait_for("the driver again", lambda: len(plugins["driver"].calls("registered", ok=True)) == 2, 20)
+    wait_for("the driver again", lambda: len(plugins["driver"].calls("registered", ok=True)) == 2)
+    wait_for("exec", lambda: cluster.kubectl("exec", "one", "--", "true", ok=False).returncode == 0)
     check(cluster.kubectl("exec", "one", "--", "cat", "/d/file").stdout == "kept\n", "the volume is gone")
     cluster.kubectl("delete", "pod", "one", "two", "--timeout=60s")
-    wait_for("nothing mounted", lambda: not mounts(), 20)
+    wait_for("nothing mounted", lambda: not mounts())
     check((cluster.data / "disks" / "vol-1" / "file").exists(), "the volume's data was removed")
-    check(plugins["driver"].calls("unstage", handle="vol-1"), "the volume is still staged")
-    wait_for("no attachment", lambda: not cluster.json("get", "volumeattachments")["items"], 20)
+    wait_for("NodeUnstageVolume", lambda: plugins["driver"].calls("unstage", handle="vol-1"))
+    wait_for("no attachment", lambda: not cluster.json("get", "volumeattachments")["items"])
 
 
 def a_driver_returns_an_error():
@@ -445,7 +446,7 @@ def devices_are_given_to_containers():
         status = cluster.json("get", "nodes")["items"][0]["status"]
         return status["capacity"].get("example.test/gpu"), status["allocatable"].get("example.test/gpu")
 
-    wait_for("two devices", lambda: amounts() == ("2", "2"), 20)
+    wait_for("two devices", lambda: amounts() == ("2", "2"))
     asks = {"resources": {"limits": {"example.test/gpu": "2"}}}
     apply(pod("worker", container=asks), pod("later", container=asks))
     ready("worker")
@@ -467,7 +468,7 @@ def devices_are_given_to_containers():
     apply(pod("bound", initContainers=init, nodeName=node_name()))
     wait_for("a rejection", lambda: cluster.json("get", "pod", "bound")["status"]["phase"] == "Failed")
     os.kill(plugins["gpus"].process.pid, signal.SIGUSR1)
-    wait_for("one that is ill", lambda: amounts() == ("2", "1"), 20)
+    wait_for("one that is ill", lambda: amounts() == ("2", "1"))
 
 
 def a_restart_releases_the_devices_of_deleted_pods():

@@ -346,7 +346,11 @@ SEEN_INSIDE = [
                     "echo second >> /v/log; sleep 1000",
                     "two",
                     restartPolicy="Always",
-                    startupProbe={"exec": {"command": ["cat", "/v/log"]}},
+                    startupProbe={
+                        "exec": {"command": ["busybox", "grep", "second", "/v/log"]},
+                        "periodSeconds": 1,
+                        "failureThreshold": 60,
+                    },
                     volumeMounts=[{"name": "v", "mountPath": "/v"}],
                 ),
             ],
@@ -357,7 +361,7 @@ SEEN_INSIDE = [
         "postStart",
         pod(
             sh(
-                "while [ ! -e /tmp/x ]; do sleep 0.1; done; cat /tmp/x",
+                "while [ ! -s /tmp/x ]; do sleep 0.1; done; cat /tmp/x",
                 lifecycle={"postStart": {"exec": {"command": ["sh", "-c", "echo hook > /tmp/x"]}}},
             )
         ),
@@ -608,12 +612,13 @@ def an_ephemeral_container_joins():
     wait_for(
         "the ephemeral container",
         lambda: "sleep" in cluster.kubectl("logs", "target", "-c", "look", ok=False).stdout,
-        20,
-        0.2,
+        pause=0.2,
     )
-    found = cluster.json("get", "pod", "target")
-    check(found["metadata"]["generation"] == 2, "generation")
-    check("running" in found["status"]["ephemeralContainerStatuses"][0]["state"], str(found["status"]))
+    check(cluster.json("get", "pod", "target")["metadata"]["generation"] == 2, "generation")
+    wait_for(
+        "its status",
+        lambda: "running" in cluster.json("get", "pod", "target")["status"]["ephemeralContainerStatuses"][0]["state"],
+    )
 
 
 def a_running_pod_is_resized():
@@ -621,7 +626,7 @@ def a_running_pod_is_resized():
     run_pod("grows", pod(sh(watch, resources={"limits": {"memory": "32Mi"}})))
     more = {"limits": {"memory": "48Mi"}, "requests": {"memory": "48Mi"}}
     patch("grows", "resize", {"containers": [{"name": "main", "resources": more}]})
-    wait_for("the new limit inside", lambda: "50331648" in cluster.kubectl("logs", "grows").stdout, 10, 0.2)
+    wait_for("the new limit inside", lambda: "50331648" in cluster.kubectl("logs", "grows").stdout, pause=0.2)
 
     def shown():
         status = cluster.json("get", "pod", "grows")["status"]
@@ -629,7 +634,7 @@ def a_running_pod_is_resized():
         one = status["containerStatuses"][0]
         return one["resources"] == more and one["restartCount"] == 0 and "PodResizeInProgress" not in types
 
-    wait_for("the new limit in the status", shown, 10, 0.2)
+    wait_for("the new limit in the status", shown, pause=0.2)
     refused = cluster.kubectl(
         "patch",
         "pod",
@@ -762,9 +767,9 @@ def prestop_runs_before_the_end():
     run_pod(
         "ends",
         pod(
-            sh("sleep 1000", lifecycle=hook, volumeMounts=mounts),
+            sh("trap 'exit 0' TERM; sleep 1000 & wait", lifecycle=hook, volumeMounts=mounts),
             volumes=[{"name": "host", "hostPath": {"path": str(told)}}],
-            terminationGracePeriodSeconds=3,
+            terminationGracePeriodSeconds=30,
         ),
     )
     cluster.kubectl("delete", "pod", "ends")

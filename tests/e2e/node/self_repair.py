@@ -99,9 +99,10 @@ def a_shutdown_stops_pods_and_they_resume(marker=HOME / "systemctl.down"):
     (HOME / "trace").unlink(missing_ok=True)
     run_pod(
         "bare",
-        "echo start >> /host/trace; trap 'echo term >> /host/trace; exit 0' TERM; while true; do sleep 0.1; done",
+        "trap 'echo term >> /host/trace; exit 0' TERM; echo start >> /host/trace; while true; do sleep 0.1; done",
         lifecycle={"preStop": {"exec": {"command": ["sh", "-c", "echo preStop >> /host/trace"]}}},
     )
+    wait_for("the signal handler", lambda: text_of(HOME / "trace"))
     marker.write_text("shutdown")
     cluster.stop(60)
     marker.unlink()

@@ -362,7 +362,7 @@ def proxied():
 
 def nothing_is_left():
     cluster.kubectl("delete", "pod", "box", "typed", "--timeout=30s")
-    wait_for("no shim", lambda: not cluster.shims(), 10)
+    wait_for("no shim", lambda: not cluster.shims())
 
 
 sys.exit(

@@ -99,6 +99,7 @@ def publish(version):
 def the_install_script_upgrades_and_rolls_back_a_service():
     releases.new_key(home / "key")
     machine.types("./first install")
+    wait_for("the pod", lambda: pod().endswith(" 0 true"))
     before = pod()
     machine.types("SKIFF_NODE_LABEL=a=b " + publish("newer"))
     runs(INSTALLED, "newer")

@@ -7,6 +7,7 @@ import tempfile
 import harness
 from harness import Cluster, check, wait_for
 
+harness.fetch_kubectl()
 harness.enter_namespace()
 cluster = Cluster(flags=["--sim-nodes", "50"])
 

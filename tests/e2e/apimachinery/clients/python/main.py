@@ -75,7 +75,11 @@ def watching():
     core.delete_namespaced_config_map("seen", NAMESPACE)
     seen = []
     for event in watch.Watch().stream(
-        core.list_namespaced_config_map, NAMESPACE, resource_version=since, timeout_seconds=20
+        core.list_namespaced_config_map,
+        NAMESPACE,
+        label_selector="app=python",
+        resource_version=since,
+        timeout_seconds=20,
     ):
         seen.append((event["type"], event["object"].metadata.name))
         if len(seen) == 2:
