@@ -84,7 +84,8 @@ def archive(files, when):
 
 
 def compressed(data):
-    return gzip.compress(data, 6, mtime=0)
+    """The tests, which package many times, set a faster level."""
+    return gzip.compress(data, int(os.environ.get("SKIFF_GZIP_LEVEL", 6)), mtime=0)
 
 
 def ar(members, when):

@@ -127,7 +127,7 @@ class Test:
         def job_log():
             return self.cluster.kubectl("logs", "-n", "kube-system", "job/helm-install-web", ok=False).stdout
 
-        shown = wait_for("the job's words", lambda: "tag: one" in job_log() and job_log())
+        shown = wait_for("the Job's log", lambda: "tag: one" in (log := job_log()) and log)
         check("chart web/web in shop" in shown, shown)
 
     def values_that_change_run_helm_again(self):

@@ -88,7 +88,7 @@ def apply_web():
     began = time.monotonic()
     out = cluster.kubectl("apply", "-f", WEB).stdout
     check("deployment.apps/web created" in out and "service/web created" in out, out)
-    wait_for("3 Ready pods", lambda: len(ready_pods()) == 3, 30, 0.02)
+    wait_for("3 Ready pods", lambda: len(ready_pods()) == 3)
     print(f"     apply to 3 Ready: {time.monotonic() - began:.2f} s")
     out = cluster.kubectl("rollout", "status", "deployment/web", "--timeout=30s").stdout
     check("successfully rolled out" in out, out)

@@ -126,12 +126,14 @@ def text_is_escaped():
     check(not CONTROLS.search(log), "the server's log has control characters")
 
 
+def check_same_output(line):
+    ours, theirs = piped(BUILT_IN, line), piped(KUBECTL, line)
+    check(ours == theirs, f"{line}: {ours!r}, not {theirs!r}")
+
+
 def kubectl_escapes_alike():
     line = "get pod running -o custom-columns=A:.metadata.annotations.common,B:.metadata.name"
-    check(
-        piped(BUILT_IN, line) == piped(KUBECTL, line),
-        f"{line}: {piped(BUILT_IN, line)!r}, not {piped(KUBECTL, line)!r}",
-    )
+    check_same_output(line)
     for line in "get event common", "describe pod running", "events --for pod/common":
         ours, theirs = (re.findall(r"canary\^\[\[.*", piped(program, line)) for program in (BUILT_IN, KUBECTL))
         check(ours and set(ours) == set(theirs), f"{line}: {ours}, not {theirs}")
@@ -146,10 +148,7 @@ def data_is_escaped_only_on_a_terminal():
         "get roles -o name",
         "get --raw /api/v1/namespaces/default/events/hostile",
     ):
-        check(
-            piped(BUILT_IN, line) == piped(KUBECTL, line),
-            f"{line}: {piped(BUILT_IN, line)!r}, not {piped(KUBECTL, line)!r}",
-        )
+        check_same_output(line)
         text = on_a_terminal(BUILT_IN, line)
         check("canary" in text and not CONTROLS.search(text), f"{line}: {text!r}")
 

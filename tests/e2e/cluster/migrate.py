@@ -158,7 +158,7 @@ def check_objects(root, answers, *flags, traefik_stays):
         found, compared = [], 0
         for path, items in answers["objects"].items():
             kind = path.rsplit("/", 1)[1]
-            listed = json.loads(server.kubectl("get", "--raw", path).stdout)["items"] if items else []
+            listed = server.get_json(path)["items"] if items else []
             ours = {item["metadata"]["uid"]: item for item in listed}
             for item in items:
                 metadata = item["metadata"]

@@ -82,7 +82,7 @@ class CriNode(ImageLab):
             self.ctr("images", "import", self.data / f"{name}.tar")
 
     def container(self, name):
-        return self.json("get", "pod", name)["status"]["containerStatuses"][0]
+        return self.get_pod(name)["status"]["containerStatuses"][0]
 
     def shell(self, name, script, **options):
         return self.kubectl("exec", "-i", name, "--", "sh", "-c", script, **{"stdin": "", **options})

@@ -310,7 +310,7 @@ class Cluster:
             check(self.process.poll() is None, "the server ended: " + self.tail())
             return self.kubeconfig.exists() and self.kubectl("get", "--raw=/readyz", ok=False).stdout == "ok"
 
-        wait_for("/readyz", ready, seconds, 0.02)
+        wait_for("/readyz", ready, seconds)
         return time.monotonic() - began
 
     def flags_to_retain_volumes(self):
@@ -354,6 +354,17 @@ class Cluster:
 
     def json(self, *args):
         return json.loads(self.kubectl(*args, "-o", "json").stdout)
+
+    def get_json(self, path):
+        """Reads an API path with the built-in kubectl, which starts much faster. For tests that poll or read a lot."""
+        done = self.skiff_command(
+            "kubectl", "--kubeconfig", str(self.kubeconfig), "get", "--raw", path, ok=False, timeout=120
+        )
+        check_exit(done, f"GET {path}")
+        return json.loads(done.stdout)
+
+    def get_pod(self, name):
+        return self.get_json(f"/api/v1/namespaces/default/pods/{name}")
 
     def skiff_command(self, *args, ok=True, **kwargs):
         done = subprocess.run([self.skiff] + list(args), capture_output=True, text=True, **kwargs)

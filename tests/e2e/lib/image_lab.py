@@ -77,7 +77,7 @@ class ImageLab(harness.Cluster):
 
     def wait_until_ready(self, name):
         def ready():
-            statuses = self.json("get", "pod", name)["status"].get("containerStatuses", [])
+            statuses = self.get_pod(name)["status"].get("containerStatuses", [])
             failed = [s for s in statuses if "Error" in json.dumps(s["state"])]
             check(not failed, f"{name}: {failed}")
             return statuses and all(s["ready"] for s in statuses)
@@ -131,7 +131,7 @@ class ImageLab(harness.Cluster):
         )
 
         def outcome():
-            for status in self.json("get", "pod", name)["status"].get("containerStatuses", []):
+            for status in self.get_pod(name)["status"].get("containerStatuses", []):
                 state = next(iter(status["state"].values()))
                 if state.get("reason") not in (None, "ContainerCreating", "PodInitializing"):
                     return state

@@ -13,7 +13,7 @@ def make(binary, directory, *flags, **environment):
     """Runs packaging/make.py, which may fail."""
     return subprocess.run(
         [sys.executable, harness.ROOT / "packaging/make.py", binary, directory, *flags],
-        env={"SOURCE_DATE_EPOCH": "1700000000", **os.environ, **environment},
+        env={"SOURCE_DATE_EPOCH": "1700000000", "SKIFF_GZIP_LEVEL": "1", **os.environ, **environment},
         capture_output=True,
         text=True,
     )

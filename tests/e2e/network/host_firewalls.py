@@ -50,7 +50,7 @@ def follow_advice(program):
     check(command.startswith(program) and "10.52.0.0/16" in command, command)
     sh(command)
     wait_for("pod traffic", works)
-    check(not advice("check"), skiff("check"))
+    check(not (remaining := advice("check")), f"skiff check still advises: {remaining}")
     wait_for("the warning is gone", lambda: not advice("status"))
 
 
@@ -88,7 +88,7 @@ def forward_policy():
         check(not works(), "the policy blocks nothing")
     wait_for("pod traffic", works, 60)
     wait_for("an endpoint outside the pod CIDR", reaches_an_external_endpoint)
-    check(not advice("check"), skiff("check"))
+    check(not (remaining := advice("check")), f"skiff check still advises: {remaining}")
     for iptables in "iptables-nft", "iptables-legacy":
         check(sh(f"{iptables} -S FORWARD").count("skiff-pod-network") == 4, sh(f"{iptables} -S FORWARD"))
     sh("iptables-legacy -P FORWARD ACCEPT && nft delete table ip filter")

@@ -72,7 +72,7 @@ def status(host, path="/"):
 
 def shown_name(host):
     """The name in the certificate that clients of `host` see."""
-    context = ssl.create_default_context()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     with socket.create_connection(("127.0.0.1", 443), 5) as raw:

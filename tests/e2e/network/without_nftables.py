@@ -132,6 +132,7 @@ def no_request_is_lost_or_misrouted():
     def visit():
         while not over.is_set():
             answers.append(ask(TCP))
+            time.sleep(0.002)
 
     traffic = [threading.Thread(target=visit) for _ in range(4)]
     for visitor in traffic:

@@ -30,7 +30,7 @@ def runs(name):
 
 
 def statuses(pod):
-    return {s["name"]: s for s in testbed.json("get", "pod", pod)["status"].get("containerStatuses", [])}
+    return {s["name"]: s for s in testbed.get_pod(pod)["status"].get("containerStatuses", [])}
 
 
 def logs(pod, container, *flags):
@@ -94,7 +94,7 @@ def start():
     )
     testbed.create_pod("finished", restartPolicy="Never", volumes=VOLUMES, containers=[counting("once", "")])
     wait_for("the completed container", lambda: "terminated" in statuses("job").get("done", {}).get("state", {}))
-    wait_for("the finished pod", lambda: testbed.json("get", "pod", "finished")["status"]["phase"] == "Succeeded")
+    wait_for("the finished pod", lambda: testbed.get_pod("finished")["status"]["phase"] == "Succeeded")
     wait_for(
         "the static pod",
         lambda: static_pod() and "running" in statuses(static_pod()).get("static", {}).get("state", {}),
@@ -119,7 +119,7 @@ def reboots():
     testbed.kill()  # now the pod has a sandbox, which has no record of the completed container
     testbed.start()
     (SHARED / "end").touch()
-    wait_for("the job's end", lambda: testbed.json("get", "pod", "job")["status"]["phase"] == "Succeeded")
+    wait_for("the job's end", lambda: testbed.get_pod("job")["status"]["phase"] == "Succeeded")
     check((runs("done"), runs("busy"), statuses("job")["done"]["restartCount"]) == (1, 3, 0), "a container ran again")
 
 
@@ -134,8 +134,8 @@ def flood():
     testbed.create_pod(
         "flood", restartPolicy="Never", containers=[{"name": "c", "image": "busybox:1", "command": ["seq", "200000"]}]
     )
-    wait_for("the flood's end", lambda: testbed.json("get", "pod", "flood")["status"]["phase"] == "Succeeded", 60)
-    name = "default_flood_" + testbed.json("get", "pod", "flood")["metadata"]["uid"]
+    wait_for("the flood's end", lambda: testbed.get_pod("flood")["status"]["phase"] == "Succeeded", 60)
+    name = "default_flood_" + testbed.get_pod("flood")["metadata"]["uid"]
     directory = next(
         path / name for path in (testbed.data / "logs", pathlib.Path("/var/log/pods")) if (path / name).exists()
     )

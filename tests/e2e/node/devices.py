@@ -82,7 +82,7 @@ def pod(name, command="trap 'exit 1' TERM; sleep 1000 & wait"):
 
 
 def claim_of(name):
-    statuses = cluster.json("get", "pod", name)["status"].get("resourceClaimStatuses", [])
+    statuses = cluster.get_pod(name)["status"].get("resourceClaimStatuses", [])
     return statuses[0]["resourceClaimName"] if statuses else ""
 
 
@@ -147,7 +147,7 @@ def a_pod_gets_its_device():
 
 def an_unhealthy_device_is_reported():
     def health():
-        statuses = {s["name"]: s for s in cluster.json("get", "pod", "first")["status"]["containerStatuses"]}
+        statuses = {s["name"]: s for s in cluster.get_pod("first")["status"]["containerStatuses"]}
         check("allocatedResourcesStatus" not in statuses["other"], str(statuses["other"]))
         found = statuses["box"].get("allocatedResourcesStatus", [])
         return [(s["name"], r["health"], r.get("message")) for s in found for r in s["resources"]]
@@ -170,9 +170,7 @@ def device_allocations_survive_sigkill():
     wait_for("the driver again", lambda: len(calls("registered")) == 2)
     publish()
     cluster.kubectl("exec", "first", "-c", "box", "--", "kill", "1", ok=False)
-    wait_for(
-        "a restart", lambda: cluster.json("get", "pod", "first")["status"]["containerStatuses"][0]["restartCount"] == 1
-    )
+    wait_for("a restart", lambda: cluster.get_pod("first")["status"]["containerStatuses"][0]["restartCount"] == 1)
     ready("first")
     check(environment("first") == claim_of("first"), "the container lost its device")
     check(len(calls("prepare")) == 1, "prepared twice: " + str(calls("prepare")))

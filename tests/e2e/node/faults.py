@@ -48,7 +48,7 @@ def apply(*documents):
 
 
 def status(name):
-    return cluster.json("get", "pod", name)["status"]
+    return cluster.get_pod(name)["status"]
 
 
 def state(name):

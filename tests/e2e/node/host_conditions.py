@@ -56,7 +56,7 @@ def unusual_parent():
 
 
 def container(name="web"):
-    return node.json("get", "pod", name)["status"].get("containerStatuses", [{}])[0]
+    return node.get_pod(name)["status"].get("containerStatuses", [{}])[0]
 
 
 def restart(*flags):

@@ -3,6 +3,7 @@
 
 `hung` is a FUSE mount whose daemon is stopped: callers block, but can be killed. `stuck` is a FUSE mount of that one, whose daemon has
 accepted the requests: its callers cannot be killed."""
+import functools
 import json
 import os
 import pathlib
@@ -76,6 +77,7 @@ def pod_with_local_volume(name, path, **spec):
     ]
 
 
+@functools.cache
 def node_name():
     return node.json("get", "nodes")["items"][0]["metadata"]["name"]
 

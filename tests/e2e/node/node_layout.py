@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """What log collectors, backup tools and monitoring expect of a node: upstream's paths and metrics."""
+import functools
 import json
 import os
 import pathlib
@@ -17,9 +18,13 @@ LINKS = pathlib.Path("/var/log/containers")
 uids = {}
 
 
+@functools.cache
+def node_name():
+    return cluster.json("get", "nodes")["items"][0]["metadata"]["name"]
+
+
 def node_get(path, ok=True):
-    node = cluster.json("get", "nodes")["items"][0]["metadata"]["name"]
-    return cluster.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy{path}", ok=ok)
+    return cluster.kubectl("get", "--raw", f"/api/v1/nodes/{node_name()}/proxy{path}", ok=ok)
 
 
 def log_dir(pod):
@@ -127,7 +132,8 @@ def log_queries_read_the_journal_and_files():
             ("query=skiff&untilTime=2020-01-01T00:00:00Z", []),
             ("query=skiff&sinceTime=2020-01-01T00:00:00Z", ["first", "second"]),
         ]:
-            check(messages(query) == wanted, f"{query}: {messages(query)}")
+            found = messages(query)
+            check(found == wanted, f"{query}: {found}")
         pathlib.Path("/var/log/legacy.log").write_text("text\n")
         check(messages("query=legacy") == messages("query=/legacy.log") == ["text"], "the file is not served")
         for query in (

@@ -15,7 +15,7 @@ outside = cluster.data / "outside"
 
 
 def status(name):
-    return cluster.json("get", "pod", name)["status"]
+    return cluster.get_pod(name)["status"]
 
 
 def is_running(name):

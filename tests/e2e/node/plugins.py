@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Kubelet plugins, using the official gRPC library: a device plugin, and a CSI driver whose volumes
 are attached, staged, mounted, expanded and released, also across a server crash."""
+import functools
 import json
 import os
 import signal
@@ -230,6 +231,7 @@ def user_of(name, claim, **spec):
     )
 
 
+@functools.cache
 def node_name():
     return cluster.json("get", "nodes")["items"][0]["metadata"]["name"]
 

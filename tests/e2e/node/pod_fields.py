@@ -569,7 +569,7 @@ def everything_shows():
     for i, (what, _, pattern) in enumerate(SEEN_INSIDE):
 
         def over(name=f"row-{i}"):
-            p = cluster.json("get", "pod", name)
+            p = cluster.get_pod(name)
             return "terminated" in state(p) and p
 
         try:
@@ -578,11 +578,11 @@ def everything_shows():
             if not re.fullmatch(pattern, log):
                 bad.append(f"{what}: saw {log!r}")
         except harness.Failure as problem:
-            shown = cluster.json("get", "pod", f"row-{i}")["status"]
+            shown = cluster.get_pod(f"row-{i}")["status"]
             bad.append(f"{problem}: {json.dumps(shown)[:600]}")
     for i, (what, _, holds) in enumerate(SEEN_IN_STATUS):
         try:
-            wait_for(what, lambda n=f"status-{i}", h=holds: h(cluster.json("get", "pod", n)), 30, 0.2)
+            wait_for(what, lambda n=f"status-{i}", h=holds: h(cluster.get_pod(n)), 30, 0.2)
         except harness.Failure as problem:
             bad.append(f"{problem}: {json.dumps(cluster.json('get', 'pod', f'status-{i}')['status'])[:600]}")
     check(not bad, "\n     ".join([f"{len(bad)} rows differ"] + bad))
@@ -592,7 +592,7 @@ def everything_shows():
 def run_pod(name, spec):
     document = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
     cluster.kubectl("create", "-f", "-", stdin=json.dumps(document))
-    wait_for(name, lambda: "running" in state(cluster.json("get", "pod", name)), 30, 0.2)
+    wait_for(name, lambda: "running" in state(cluster.get_pod(name)), 30, 0.2)
 
 
 def patch(name, subresource, spec):
@@ -614,10 +614,9 @@ def an_ephemeral_container_joins():
         lambda: "sleep" in cluster.kubectl("logs", "target", "-c", "look", ok=False).stdout,
         pause=0.2,
     )
-    check(cluster.json("get", "pod", "target")["metadata"]["generation"] == 2, "generation")
+    check(cluster.get_pod("target")["metadata"]["generation"] == 2, "generation")
     wait_for(
-        "its status",
-        lambda: "running" in cluster.json("get", "pod", "target")["status"]["ephemeralContainerStatuses"][0]["state"],
+        "its status", lambda: "running" in cluster.get_pod("target")["status"]["ephemeralContainerStatuses"][0]["state"]
     )
 
 
@@ -629,7 +628,7 @@ def a_running_pod_is_resized():
     wait_for("the new limit inside", lambda: "50331648" in cluster.kubectl("logs", "grows").stdout, pause=0.2)
 
     def shown():
-        status = cluster.json("get", "pod", "grows")["status"]
+        status = cluster.get_pod("grows")["status"]
         types = [c["type"] for c in status["conditions"]]
         one = status["containerStatuses"][0]
         return one["resources"] == more and one["restartCount"] == 0 and "PodResizeInProgress" not in types
@@ -680,8 +679,8 @@ def a_running_pod_is_resized():
     run_pod("deferred", pod(sh("exec sleep 1000", resources=more)))
     whole_node = cluster.json("get", "nodes")["items"][0]["status"]["allocatable"]["cpu"]
     patch("deferred", "resize", {"resources": {"requests": {"cpu": whole_node}}})
-    wait_for("a deferred resize", lambda: "Deferred" in str(cluster.json("get", "pod", "deferred")["status"]), 30, 0.2)
-    status = cluster.json("get", "pod", "deferred")["status"]
+    wait_for("a deferred resize", lambda: "Deferred" in str(cluster.get_pod("deferred")["status"]), 30, 0.2)
+    status = cluster.get_pod("deferred")["status"]
     check(status.get("allocatedResources") == more["requests"] and "resources" not in status, str(status))
     cluster.kubectl("delete", "pod", "deferred", "--now")
 
@@ -700,7 +699,7 @@ def pod_level_resources_are_resized():
         patch("shared", "resize", {"resources": {"limits": {"memory": memory}}})
 
     def status():
-        return cluster.json("get", "pod", "shared")["status"]
+        return cluster.get_pod("shared")["status"]
 
     def limit_is(memory, size):
         wait_for(f"{memory} in the status", lambda: status()["resources"]["limits"]["memory"] == memory, 30, 0.2)
@@ -719,7 +718,7 @@ def pod_level_resources_are_resized():
             resources={"requests": {"memory": "8Mi"}, "limits": {"cpu": "500m", "memory": "128Mi"}},
         ),
     )
-    uid = cluster.json("get", "pod", "shared")["metadata"]["uid"]
+    uid = cluster.get_pod("shared")["metadata"]["uid"]
     wait_for(
         "the files",
         lambda: cluster.kubectl("logs", "shared", "--all-containers", ok=False).stdout.count("full") == 2,
@@ -800,7 +799,7 @@ def a_claim_is_for_one_pod_alone():
     )
     wait_for("why it waits", lambda: "ReadWriteOncePod" in cluster.kubectl("describe", "pod", "wants-it").stdout)
     cluster.kubectl("delete", "pod", "has-it")
-    wait_for("its turn", lambda: "running" in state(cluster.json("get", "pod", "wants-it")), 30, 0.2)
+    wait_for("its turn", lambda: "running" in state(cluster.get_pod("wants-it")), 30, 0.2)
 
 
 def a_disk_is_formatted_once():
@@ -903,14 +902,19 @@ def the_node_reports_resource_usage():
 def the_machine_is_shut_down():
     """Pods are ended in good order, and their statuses say why."""
     run_pod(
-        "told", pod(sh("trap 'echo bye; exit 0' TERM; while true; do sleep 0.1; done"), terminationGracePeriodSeconds=5)
+        "told",
+        pod(
+            sh("trap 'echo bye; exit 0' TERM; echo > /tmp/ready; while true; do sleep 0.1; done"),
+            terminationGracePeriodSeconds=5,
+        ),
     )
+    cluster.kubectl("exec", "told", "--", "sh", "-c", "until test -e /tmp/ready; do sleep 0.1; done")
     (cluster.data / "bin" / "systemctl.down").touch()
     cluster.stop()
     check(not cluster.shims() or not harness.children_of(cluster.shims()[0]), "a pod still runs")
     (cluster.data / "bin" / "systemctl.down").unlink()
     cluster.start()
-    status = cluster.json("get", "pod", "told")["status"]
+    status = cluster.get_pod("told")["status"]
     check(status.get("reason") == "Terminated" and "node shutdown" in status["message"], f"{status}")
     # The API is ready a moment before the node is.
     wait_for("its last log line", lambda: cluster.kubectl("logs", "told", ok=False).stdout == "bye\n")

@@ -31,11 +31,6 @@ def send(*words, body):
     return cluster.kubectl(*words, "-f", "-", stdin=json.dumps(body), ok=False).stderr
 
 
-def create(*objects):
-    for body in objects:
-        cluster.kubectl("apply", "-f", "-", stdin=json.dumps(body))
-
-
 def read(pod, path):
     return cluster.kubectl("exec", pod, "--", "cat", "/v/" + path, ok=False).stdout
 
@@ -74,7 +69,7 @@ def start_server():
 
 def trust_bundles_are_mounted_and_updated():
     one, two = new_ca("one"), new_ca("two")
-    create(
+    cluster.apply(
         bundle("a", one),
         bundle("b", "a comment\n" + one),
         projecting(
@@ -98,7 +93,7 @@ def trust_bundles_are_mounted_and_updated():
     )
     wait_for("the bundle, once", lambda: read("trust", "ca") == one, 60)
     check(read("trust", "api") == (home / "pki" / "ca.crt").read_text(), "the API server's CA")
-    create(bundle("b", two))
+    cluster.apply(bundle("b", two))
     wait_for("the update", lambda: read("trust", "ca") in (one + two, two + one))
     check("appears twice" in send("create", body=bundle("c", one + one)), "a duplicate")
     cluster.kubectl(
@@ -159,7 +154,7 @@ def certificate(key_type, **more):
 
 
 def pods_get_certificates():
-    create(projecting("holder", *map(certificate, KEY_TYPES)))
+    cluster.apply(projecting("holder", *map(certificate, KEY_TYPES)))
     requests = requests_of("holder", len(KEY_TYPES))
     replace = "replace", "--subresource=status"
     check("not for the requested key" in send(*replace, body=answer(requests[0], requests[1])), "another key")
@@ -198,7 +193,7 @@ def nodes_request_only_for_their_pods():
 
 
 def a_denial_is_reported():
-    create(projecting("denied", certificate("ECDSAP256", userAnnotations={"example.com/a": "b"})))
+    cluster.apply(projecting("denied", certificate("ECDSAP256", userAnnotations={"example.com/a": "b"})))
     [request] = requests_of("denied", 1)
     check(request["spec"]["unverifiedUserAnnotations"] == {"example.com/a": "b"}, request)
     denial = {**answer(request)["status"]["conditions"][0], "type": "Denied", "message": "not today"}
@@ -215,7 +210,7 @@ def device_taint_rules_keep_pods_away_and_evict_them():
     pool = {"name": "p", "generation": 1, "resourceSliceCount": 1}
     devices = {"driver": "d.io", "pool": pool, "allNodes": True, "devices": [{"name": "first"}, {"name": "second"}]}
     claim = {"devices": {"requests": [{"name": "r", "exactly": {"deviceClassName": "any"}}]}}
-    create(
+    cluster.apply(
         rule("NoSchedule", "first"),
         rule("NoSchedule", "second"),
         make(DEVICES, "DeviceClass", "any", spec={}),
@@ -228,31 +223,31 @@ def device_taint_rules_keep_pods_away_and_evict_them():
     wait_for("a scheduled pod", lambda: condition("pod", "user", "PodScheduled").get("status") == "True")
     [result] = cluster.json("get", "resourceclaim", "c")["status"]["allocation"]["devices"]["results"]
     check(result["device"] == "second", result)
-    create(rule("None", "second"))
+    cluster.apply(rule("None", "second"))
     preview = wait_for("the preview", lambda: condition("devicetaintrule", "second", "EvictionInProgress"))
     check(preview["reason"] == "NoEffect" and preview["message"].endswith(": 1."), preview)
-    create(rule("NoExecute", "second"))
+    cluster.apply(rule("NoExecute", "second"))
     wait_for("the eviction", lambda: "NotFound" in cluster.kubectl("get", "pod", "user", ok=False).stderr)
     wait_for("the end", lambda: condition("devicetaintrule", "second", "EvictionInProgress")["reason"] == "Completed")
 
 
 def migrations_need_no_crd():
     resource = {"group": "gateway.networking.k8s.io", "resource": "httproutes"}
-    create(make("storagemigration.k8s.io/v1", "StorageVersionMigration", "routes", spec={"resource": resource}))
+    cluster.apply(make("storagemigration.k8s.io/v1", "StorageVersionMigration", "routes", spec={"resource": resource}))
     wait_for("the migration", lambda: "Succeeded" in cluster.kubectl("get", "storageversionmigrations").stdout)
 
 
 def claims_say_whether_they_are_used_and_wait_for_their_driver():
     size = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
     csi = {"driver": "csi.example.com", "volumeHandle": "h"}
-    create(
+    cluster.apply(
         make("storage.k8s.io/v1", "CSIDriver", "csi.example.com", spec={"preventPodSchedulingIfMissing": True}),
         make("v1", "PersistentVolume", "pv", spec={**size, "capacity": {"storage": "1Gi"}, "csi": csi}),
         make("v1", "PersistentVolumeClaim", "pvc", spec={**size, "resources": {"requests": {"storage": "1Gi"}}}),
     )
     unused = lambda: condition("pvc", "pvc", "Unused").get("status")
     wait_for("an unused claim", lambda: unused() == "True")
-    create(busybox_pod("disk", volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "pvc"}}]))
+    cluster.apply(busybox_pod("disk", volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "pvc"}}]))
     wait_for("a used claim", lambda: unused() == "False")
     wait_for("the reason", lambda: "CSI driver" in condition("pod", "disk", "PodScheduled").get("message", ""))
     cluster.kubectl("delete", "pod", "disk")
@@ -261,7 +256,7 @@ def claims_say_whether_they_are_used_and_wait_for_their_driver():
 
 def more_sysctls_are_safe():
     sysctls = [{"name": "net.ipv4.tcp_notsent_lowat", "value": "4096"}]
-    create(busybox_pod("tuned", securityContext={"sysctls": sysctls}))
+    cluster.apply(busybox_pod("tuned", securityContext={"sysctls": sysctls}))
     command = "exec", "tuned", "--", "cat", "/proc/sys/net/ipv4/tcp_notsent_lowat"
     wait_for("the sysctl", lambda: cluster.kubectl(*command, ok=False).stdout == "4096\n", 60)
 

@@ -65,7 +65,7 @@ def run_all(testbed, containers, **spec):
     def states():
         found = {
             s["name"]: next(iter(s["state"].values()))
-            for s in testbed.json("get", "pod", pod)["status"].get("containerStatuses", [])
+            for s in testbed.get_pod(pod)["status"].get("containerStatuses", [])
         }
         return (
             found
@@ -295,10 +295,7 @@ def tracing_the_runtime(testbed):
         )
         wait()
         check_processes()
-    wait_for(
-        "its end",
-        lambda: "terminated" in json.dumps(testbed.json("get", "pod", "tracer")["status"]["containerStatuses"]),
-    )
+    wait_for("its end", lambda: "terminated" in json.dumps(testbed.get_pod("tracer")["status"]["containerStatuses"]))
     ptmx = f"/proc/{process_with(*command)}/root/dev/ptmx"
     testbed.kubectl("exec", "tracer", "-c", "tracer", "--", "sh", "-c", "busybox rm /dev/ptmx; echo > /dev/ptmx")
     for path in program, ptmx:  # exec, at its end and while it is still privileged
@@ -536,7 +533,7 @@ def deep_directories():
             }
         ],
     )
-    wait_for("the eviction", lambda: as_root.json("get", "pod", "deep")["status"].get("reason") == "Evicted", 90, 1)
+    wait_for("the eviction", lambda: as_root.get_pod("deep")["status"].get("reason") == "Evicted", 90, 1)
     as_root.kubectl("delete", "pod", "deep")
     wait_for(
         "their removal",

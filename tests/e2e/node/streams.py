@@ -2,6 +2,7 @@
 """Streams between a real kubectl and pods: exec, attach, cp, port-forward, logs and proxies, each over WebSocket and
 over SPDY; and a bare WebSocket, as test tools have it. The node listens on 127.0.0.1 only."""
 import base64
+import contextlib
 import hashlib
 import json
 import os
@@ -135,6 +136,8 @@ def output_waits_for_its_reader():
     grown = resident() - before
     reader.kill()
     reader.wait()
+    with contextlib.suppress(ProcessLookupError):  # it must not spin during the other steps
+        os.kill(writer, signal.SIGKILL)
     harness.check_memory(grown < 2_000, f"the server grew by {grown} KiB while nobody read")
 
 

@@ -6,6 +6,7 @@ usage: fleet_upgrade [DIR]
 DIR is a checkout of rancher/system-upgrade-controller in which `CGO_ENABLED=0 go build` has run. The real controller then
 carries out configs/upgrade-plans.yaml on three servers and an agent. Without DIR, the test creates the plans' pods itself."""
 import json
+import os
 import pathlib
 import re
 import subprocess
@@ -60,6 +61,7 @@ def containers():
 
 
 def a_cluster_runs_pods():
+    os.environ["SKIFF_GZIP_LEVEL"] = "1"
     binary = pathlib.Path(SKIFF).read_bytes()
     for version in "0.1.0", "0.1.1":
         (first.home / f"{version}.tar").write_bytes(container_image(version, "amd64", binary + version.encode(), 0))
