@@ -34,14 +34,14 @@ class Load:
 
     def read(self):
         check(select.select([self.process.stdout], [], [], TIMEOUT)[0], f"{self.name}: timed out after {TIMEOUT} s")
-        words = self.process.stdout.readline().decode().split()
-        check(words, f"{self.name}: the load generator failed")
-        return words
+        fields = self.process.stdout.readline().decode().split()
+        check(fields, f"{self.name}: the load generator failed")
+        return fields
 
     def expect(self, word):
-        words = self.read()
-        check(words[0] == word, f"{self.name}: want '{word}' from the load generator, got {words}")
-        return int(words[1])
+        fields = self.read()
+        check(fields[0] == word, f"{self.name}: want '{word}' from the load generator, got {fields}")
+        return int(fields[1])
 
     def begin(self):
         self.process.stdin.write(b"\n")

@@ -51,14 +51,14 @@ def written_bytes(pid):
     return int(re.search(r"write_bytes: (\d+)", text).group(1))
 
 
-def ask(path):
+def request(path):
     connection = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=1, context=ssl._create_unverified_context())
     connection.request("GET", path, headers={"Authorization": "Bearer " + TOKEN})
     return connection.getresponse().read()
 
 
 def node_is_ready():
-    nodes = json.loads(ask("/api/v1/nodes")).get("items", [])
+    nodes = json.loads(request("/api/v1/nodes")).get("items", [])
     return any(
         c["type"] == "Ready" and c["status"] == "True" for node in nodes for c in node["status"].get("conditions", [])
     )
@@ -87,7 +87,7 @@ def start(cluster, *probes):
 
 
 def answers():
-    return ask("/readyz") == b"ok"
+    return request("/readyz") == b"ok"
 
 
 def ready_after_exec(cluster):
@@ -101,7 +101,7 @@ def fifty_pods(cluster):
     began = time.monotonic()
     cluster.kubectl("scale", "deployment/web", "--replicas=50")
     path = "/apis/apps/v1/namespaces/default/deployments/web"
-    harness.wait_for("50 Ready", lambda: json.loads(ask(path))["status"].get("readyReplicas") == 50, 60, 0.005)
+    harness.wait_for("50 Ready", lambda: json.loads(request(path))["status"].get("readyReplicas") == 50, 60, 0.005)
     print(f"0 to 50 Ready pods              {time.monotonic() - began:8.2f} s")
     shims = cluster.shims()
     print(f"server and {len(shims)} shims resident    {rss_mb(cluster.process.pid) + sum(map(own_mb, shims)):8.1f} MB")
@@ -162,9 +162,9 @@ def durable_creates(cluster, bench, turns=3):
     for turn in range(turns):
         before = keys(cluster)
         rate, p99, bad = creates(cluster, seconds=5, prefix=f"b{turn}")
-        made = keys(cluster) - before
+        created = keys(cluster) - before
         print(
-            f"durable creates, 64 connections {rate:8.0f} /s    (goal 5000), p99 {p99:.1f} ms (goal 50), {bad} refused, {made} new keys"
+            f"durable creates, 64 connections {rate:8.0f} /s    (goal 5000), p99 {p99:.1f} ms (goal 50), {bad} refused, {created} new keys"
         )
         fsyncs = fsyncs_per_second(cluster.data)
         print(f"  beside them: one bare fdatasync after another {fsyncs:.0f}/s; ratio {rate / fsyncs:.2f}")

@@ -44,7 +44,7 @@ def pod(name, script, **more):
 
 
 def create(document):
-    status, _, body = a.ask("POST", PODS, document)
+    status, _, body = a.request("POST", PODS, document)
     harness.check(status == 201, body)
 
 
@@ -75,29 +75,29 @@ def start():
 
 def exec_once():
     """From an open connection to the end of a command that does nothing."""
-    wire = testbed.tls().wrap_socket(socket.create_connection((a.ip, 6443)), server_hostname=a.ip)
+    sock = testbed.tls().wrap_socket(socket.create_connection((a.ip, 6443)), server_hostname=a.ip)
     began = time.monotonic()
-    wire.sendall(
+    sock.sendall(
         (
             f"GET {PODS}/box/exec?stdout=1&stderr=1&command=true HTTP/1.1\r\nHost: {a.ip}\r\nConnection: Upgrade\r\n"
             f"Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: v5.channel.k8s.io\r\n"
             f"Sec-WebSocket-Key: {base64.b64encode(os.urandom(16)).decode()}\r\n\r\n"
         ).encode()
     )
-    said = b""
-    while b"Success" not in said:
-        piece = wire.recv(4096)
-        harness.check(piece, f"exec ended with {said!r}")
-        said += piece
-    wire.close()
+    output = b""
+    while b"Success" not in output:
+        piece = sock.recv(4096)
+        harness.check(piece, f"exec ended with {output!r}")
+        output += piece
+    sock.close()
     return (time.monotonic() - began) * 1000
 
 
 def bound_to_ready(name):
     """As a watcher sees it."""
-    link = a.connect(30)
-    link.request("GET", f"{PODS}?watch=1&fieldSelector=metadata.name%3D{name}")
-    events = link.getresponse()
+    connection = a.connect(30)
+    connection.request("GET", f"{PODS}?watch=1&fieldSelector=metadata.name%3D{name}")
+    events = connection.getresponse()
     create(pod(name, "sleep 100000"))
     bound = None
     while True:
@@ -105,7 +105,7 @@ def bound_to_ready(name):
         if bound is None and one["spec"].get("nodeName"):
             bound = time.monotonic()
         if is_ready(one):
-            link.close()
+            connection.close()
             return (time.monotonic() - bound) * 1000
 
 
@@ -119,10 +119,10 @@ def a_hundred_pods():
     return took
 
 
-def speed(*words):
+def speed(*args):
     """MB/s that curl sees."""
     done = subprocess.run(
-        ["curl", "-sS", "-o", "/dev/null", "-w", "%{speed_download} %{size_download}", *words],
+        ["curl", "-sS", "-o", "/dev/null", "-w", "%{speed_download} %{size_download}", *args],
         capture_output=True,
         text=True,
     )

@@ -39,13 +39,13 @@ def fan_out(cluster, watchers, seconds):
     before, revision = config_maps(cluster)
     load = Load("watch", f"{WATCH}&resourceVersion={revision}", watchers)
     rate, p99, bad = creates(cluster, seconds=seconds, prefix=f"w{watchers}")
-    made = config_maps(cluster)[0] - before
-    wait_for("the last event", lambda: load.figures()[1] >= made * (watchers - load.figures()[2]), 60, 0.5)
+    created = config_maps(cluster)[0] - before
+    wait_for("the last event", lambda: load.figures()[1] >= created * (watchers - load.figures()[2]), 60, 0.5)
     elapsed, events, ended = load.figures()
     load.stop()
     print(
         f"{watchers} watches: {events / elapsed:10.0f} events/s   (goal 200000), {ended} dropped, "
-        f"{made} creates at {rate:.0f}/s, p99 {p99:.1f} ms, {bad} refused"
+        f"{created} creates at {rate:.0f}/s, p99 {p99:.1f} ms, {bad} refused"
     )
 
 
@@ -62,9 +62,9 @@ def paced_creates(cluster, prefix, rate=200, seconds=5):
         )
         start = time.monotonic()
         connection.request("POST", "/api/v1/namespaces/default/configmaps", body, headers)
-        answer = connection.getresponse()
-        answer.read()
-        check(answer.status == 201, f"create: {answer.status}")
+        response = connection.getresponse()
+        response.read()
+        check(response.status == 201, f"create: {response.status}")
         times.append((time.monotonic() - start) * 1000)
     times.sort()
     return times[len(times) // 2], times[len(times) * 99 // 100]

@@ -61,7 +61,7 @@ started = time.monotonic()
 
 
 def api(method, path, body=None, accept=()):
-    status, headers, text = server.ask(method, path, body, timeout=TIMEOUT)
+    status, headers, text = server.request(method, path, body, timeout=TIMEOUT)
     check(200 <= status < 300 or status in accept, f"{method} {path}: {status} {text[:300]}")
     return json.loads(text) if headers.get("Content-Type") == "application/json" else text
 
@@ -211,7 +211,7 @@ class Churn:
         for pod in items(PATHS["Pod"].format(namespace))[:2]:
             name = pod["metadata"]["name"]
             for suffix in ("/log?container=main", f":{chance.choice([8080, chance.randrange(1, 60000)])}/proxy/"):
-                server.ask("GET", f"{PATHS['Pod'].format(namespace)}/{name}{suffix}")
+                server.request("GET", f"{PATHS['Pod'].format(namespace)}/{name}{suffix}")
             subprocess.run(
                 [
                     multinode.SKIFF,

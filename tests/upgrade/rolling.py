@@ -116,7 +116,7 @@ def start():
         server.start("--server", f"https://{first.ip}:6443", "--token", token, seconds=120)
     agent.begin(*AGENT_FLAGS, "--token", token)
     if not fleet.etcd:
-        fleet.whole(seconds=120)
+        fleet.wait_for_voters(seconds=120)
     archive = str(fleet.directory / "busybox.tar")
     harness.docker_archive(archive, "local/busybox:1", ["sh"])
     wait_for("the agent", lambda: first.get("/api/v1/nodes/d/proxy/healthz")[0] == 200, 120)

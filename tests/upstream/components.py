@@ -122,8 +122,8 @@ a, b, c = (testbed.servers[name] for name in "abc")
 ARCHIVE = testbed.directory / "node" / "busybox.tar"
 
 
-def get(*words):
-    return json.loads(a.kubectl("get", *words, "-o", "json").stdout)
+def get(*args):
+    return json.loads(a.kubectl("get", *args, "-o", "json").stdout)
 
 
 def apply(document):
@@ -235,8 +235,8 @@ def services_and_dns_in_both_directions():
 
 
 def metrics():
-    for words in ["node", "c"], ["pod", "on-c"]:
-        wait_for(f"top {words}", lambda: a.kubectl("top", *words, ok=False).returncode == 0, 120, 2)
+    for args in ["node", "c"], ["pod", "on-c"]:
+        wait_for(f"top {args}", lambda: a.kubectl("top", *args, ok=False).returncode == 0, 120, 2)
 
 
 def every_published_address_answers():

@@ -103,7 +103,7 @@ def it_survives_a_restart_and_ends_with_its_pod():
     wait_for("the Service", lambda: reaches("sandboxed", "plain"), 60)
     check(node.container("sandboxed")["containerID"] == before, "the container was replaced")
     node.kubectl("delete", "pod", "sandboxed", "--grace-period=1")
-    wait_for("the end of gVisor", lambda: not any("runsc" in words for words in host.host.processes().values()), 60)
+    wait_for("the end of gVisor", lambda: not any("runsc" in args for args in host.host.processes().values()), 60)
 
 
 STEPS = [start, the_kernel_is_gvisors, services_and_policies_apply, it_is_measured]

@@ -14,8 +14,8 @@ from harness import busybox_pod, check, wait_for
 harness.fetch_kubectl()
 COMMAND = [str(pathlib.Path(shutil.which("java")).resolve()), *languages.java("operator-sdk")[1:]]
 harness.enter_namespace()
-for words in "link add uplink type bridge", "addr add 10.77.0.1/24 dev uplink", "link set uplink up":
-    subprocess.run(["ip", *words.split()], check=True)
+for args in "link add uplink type bridge", "addr add 10.77.0.1/24 dev uplink", "link set uplink up":
+    subprocess.run(["ip", *args.split()], check=True)
 cluster = harness.Cluster(flags=["--node-ip", "10.77.0.1"])
 
 

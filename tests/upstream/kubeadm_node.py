@@ -65,14 +65,14 @@ def start(*command):
     testbed.processes.append(subprocess.Popen(command, stdout=a.log, stderr=a.log))
 
 
-def kubeadm(*words):
-    done = subprocess.run(["kubeadm", *words, "--config", HOME / "kubeadm.yaml"], capture_output=True, text=True)
+def kubeadm(*args):
+    done = subprocess.run(["kubeadm", *args, "--config", HOME / "kubeadm.yaml"], capture_output=True, text=True)
     check(done.returncode == 0, done.stderr)
     return done.stdout
 
 
-def get(*words):
-    return json.loads(a.kubectl("get", *words, "-o", "json").stdout)
+def get(*args):
+    return json.loads(a.kubectl("get", *args, "-o", "json").stdout)
 
 
 def apply(*documents):
@@ -83,9 +83,9 @@ def api_object(kind, name, version="v1", **fields):
     return {"apiVersion": version, "kind": kind, "metadata": {"name": name}, **fields}
 
 
-def wait_until(condition, *words):
-    command = ["wait", "--for=" + condition, "--timeout=5s", *words]
-    wait_for(f"{condition} of {words}", lambda: a.kubectl(*command, ok=False).returncode == 0, 180, 1)
+def wait_until(condition, *args):
+    command = ["wait", "--for=" + condition, "--timeout=5s", *args]
+    wait_for(f"{condition} of {args}", lambda: a.kubectl(*command, ok=False).returncode == 0, 180, 1)
 
 
 def in_pod(pod, *command, stdin=None):

@@ -113,9 +113,9 @@ class Server:
         self.link = http.client.HTTPSConnection(given["server"].split("/")[2], context=tls, timeout=60)
         self.uid = UID
 
-    def ask(self, method, url, body=None, media="json"):
+    def request(self, method, url, body=None, media="json"):
         if method == "PUT":
-            version = self.ask("GET", url.split("?")[0]).body.get("metadata", {}).get("resourceVersion")
+            version = self.request("GET", url.split("?")[0]).body.get("metadata", {}).get("resourceVersion")
             body = changed(body, ("metadata", "resourceVersion"), version)
         data = None if body is None else json.dumps(body).replace(UID, self.uid).encode()
         try:
@@ -132,7 +132,7 @@ class Server:
 
     @functools.cache
     def get(self, url):
-        return self.ask("GET", url).body
+        return self.request("GET", url).body
 
 
 def root(version):
@@ -302,17 +302,17 @@ def compare(a, b, where):
     causes = lambda x: {
         re.sub(r"\[\d+\]", "[]", c.get("field", "")) for c in (x.body.get("details") or {}).get("causes", [])
     }
-    said = ["%d %s" % (x.code, x.body.get("message", "") if x.code >= 400 else "") for x in (a, b)]
+    output = ["%d %s" % (x.code, x.body.get("message", "") if x.code >= 400 else "") for x in (a, b)]
     if b.code == 599:
-        return [("crashes", where, *said)]
+        return [("crashes", where, *output)]
     if a.code < 300 <= b.code:
-        return [("refuses", min(causes(b), default=where), *said)]
+        return [("refuses", min(causes(b), default=where), *output)]
     if b.code < 300 <= a.code:
-        return [("accepts", min(causes(a), default=where), *said)]
+        return [("accepts", min(causes(a), default=where), *output)]
     if a.code != b.code:
-        return [("code", "%d is %d" % (a.code, b.code), *said)]
+        return [("code", "%d is %d" % (a.code, b.code), *output)]
     if a.code >= 300:
-        return [("causes", field, *said) for field in sorted(causes(a) ^ causes(b))[:1]]
+        return [("causes", field, *output) for field in sorted(causes(a) ^ causes(b))[:1]]
     owners = lambda x: {
         "/".join((e.get("manager", ""), e["operation"], e.get("subresource", ""))): e.get("fieldsV1")
         for e in x.body.get("metadata", {}).get("managedFields", [])
@@ -389,7 +389,7 @@ def one_round(servers, doc, collection, has_status, mutator):
     settle = lambda: time.sleep(0.3 if LINGERS.search(doc["kind"]) else 0)
 
     def case(verb, method, target, body, path=(), value=None):
-        a, b = (s.ask(method, target, body, MEDIA.get(verb, "json")) for s in servers)
+        a, b = (s.request(method, target, body, MEDIA.get(verb, "json")) for s in servers)
         found = [d for d in compare(a, b, dotted(path)) if d[:2] not in known]
         if not path:
             known.update(d[:2] for d in found)
@@ -419,7 +419,7 @@ def one_round(servers, doc, collection, has_status, mutator):
             [v for v in verbs if v != "create" and (has_status or v != "status")] if last["codes"] == [201, 201] else []
         ):
             if "dryRun" not in last["url"] and last["codes"][0] < 300:
-                stored = servers[0].ask("GET", url)
+                stored = servers[0].request("GET", url)
             if stored.code != 200:
                 return
             status = verb == "status" or (has_status and random.random() < 0.1)
@@ -436,11 +436,11 @@ def one_round(servers, doc, collection, has_status, mutator):
     finally:
         for server in servers:
             if (
-                server.ask("DELETE", url + "?gracePeriodSeconds=0&propagationPolicy=Background")
+                server.request("DELETE", url + "?gracePeriodSeconds=0&propagationPolicy=Background")
                 .body.get("metadata", {})
                 .get("finalizers")
             ):
-                server.ask("PATCH", url, {"metadata": {"finalizers": None}}, MEDIA["merge"])
+                server.request("PATCH", url, {"metadata": {"finalizers": None}}, MEDIA["merge"])
         settle()
 
 
@@ -460,9 +460,9 @@ def main():
     if not kinds:
         sys.exit("no manifest is of a kind that both servers serve")
     for server in servers:
-        server.ask("POST", "/api/v1/namespaces", {"metadata": {"name": "differ"}})
+        server.request("POST", "/api/v1/namespaces", {"metadata": {"name": "differ"}})
     tally, groups, total, rounds = collections.defaultdict(collections.Counter), collections.defaultdict(list), 0, 0
-    while total < args.count and all(s.ask("GET", "/version").code == 200 for s in servers):
+    while total < args.count and all(s.request("GET", "/version").code == 200 for s in servers):
         random.seed(name := "d%d-%d" % (args.seed, rounds := rounds + 1))
         version, kind = key = random.choices(kinds, [len(docs[k]) ** 0.35 for k in kinds])[0]
         if key not in mutators:

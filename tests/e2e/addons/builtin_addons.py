@@ -16,8 +16,8 @@ FLAGS = list(node.flags)
 CRD = "crd/{}.gateway.networking.k8s.io"
 
 
-def exists(*words):
-    return node.kubectl("get", *words, ok=False).returncode == 0
+def exists(*args):
+    return node.kubectl("get", *args, ok=False).returncode == 0
 
 
 def addresses(name):
@@ -191,8 +191,8 @@ def disabled():
         [CRD.format("gatewayclasses")],
         [CRD.format("gateways")],
     ]
-    for words in gone:
-        wait_for(f"{words} is deleted", lambda: not exists(*words))
+    for args in gone:
+        wait_for(f"{args} is deleted", lambda: not exists(*args))
     wait_for("the addresses are removed", lambda: not addresses("service/web") and not addresses("ingress/web"))
     check(
         exists("httproute/kept") and addresses("service/other") == ["192.0.2.9"], "another program's object was changed"

@@ -33,19 +33,19 @@ class ChartTest:
         for variable in ("CACHE", "CONFIG", "DATA"):
             self.env[f"HELM_{variable}_HOME"] = str(home / variable)
 
-    def helm(self, *words, ok=True):
-        done = subprocess.run([self.binary, *words], capture_output=True, text=True, env=self.env, timeout=180)
+    def helm(self, *args, ok=True):
+        done = subprocess.run([self.binary, *args], capture_output=True, text=True, env=self.env, timeout=180)
         if ok and done.returncode != 0:
-            raise harness.Failure(f"helm {' '.join(words)}: {done.stderr.strip()}\n{done.stdout.strip()}")
+            raise harness.Failure(f"helm {' '.join(args)}: {done.stderr.strip()}\n{done.stdout.strip()}")
         return done
 
-    def helm_with_chart(self, verb, *words, ok=True):
+    def helm_with_chart(self, verb, *args, ok=True):
         return self.helm(
-            verb, self.name, CHART, "--set", f"journal={self.journal}", "--wait", "--timeout=60s", *words, ok=ok
+            verb, self.name, CHART, "--set", f"journal={self.journal}", "--wait", "--timeout=60s", *args, ok=ok
         )
 
-    def json(self, *words):
-        return self.cluster.json("-n", self.name, *words)
+    def json(self, *args):
+        return self.cluster.json("-n", self.name, *args)
 
     def data(self, kind, name):
         return self.json("get", kind, name)["data"]
@@ -69,8 +69,8 @@ class ChartTest:
         check(refused.returncode != 0 and "replicas" in refused.stderr, refused.stderr)
 
     def install(self):
-        shown = self.helm_with_chart("install", "--create-namespace", "--wait-for-jobs").stdout
-        check(f"voyage 1.2.3 sails as {self.name}.\n" in shown, shown)
+        output = self.helm_with_chart("install", "--create-namespace", "--wait-for-jobs").stdout
+        check(f"voyage 1.2.3 sails as {self.name}.\n" in output, output)
         self.check_hooks(hooks_of("install"))
         left = [j["metadata"]["name"] for j in self.json("get", "jobs")["items"]]
         check(
@@ -90,8 +90,8 @@ class ChartTest:
         self.password = self.data("secret", f"{self.name}-voyage")["password"]
 
     def tests_run(self):
-        shown = self.helm("test", self.name, "--logs").stdout
-        check(f"ahoy from {self.name}, revision 1" in shown, shown)
+        output = self.helm("test", self.name, "--logs").stdout
+        check(f"ahoy from {self.name}, revision 1" in output, output)
 
     def everything_can_be_read(self):
         check(f"name: {self.name}-voyage" in self.helm("get", "manifest", self.name).stdout, "get manifest")
@@ -107,10 +107,10 @@ class ChartTest:
         check([(r["name"], r["chart"]) for r in listed] == [(self.name, "voyage-1.2.3")], str(listed))
 
     def upgrade(self):
-        shown = self.helm_with_chart(
+        output = self.helm_with_chart(
             "upgrade", "--set", "replicas=2,greeting=hello,stowaways.enabled=true", "--wait-for-jobs"
         ).stdout
-        check("sails as" in shown and "again" in shown, shown)
+        check("sails as" in output and "again" in output, output)
         self.check_hooks(hooks_of("upgrade"))
         status = self.json("get", "statefulset", f"{self.name}-voyage")["status"]
         check(status["readyReplicas"] == 2 and status["updatedReplicas"] == 2, str(status))
@@ -118,7 +118,7 @@ class ChartTest:
         check(len(self.json("get", "ship", self.name)["spec"]["cabins"]) == 2, "the custom object has no second cabin")
         check(self.data("configmap", f"{self.name}-stowaways")["count"] == "1", "the second chart inside is missing")
 
-    def a_failed_upgrade_is_taken_back(self):
+    def a_failed_upgrade_is_rolled_back(self):
         flag = "--atomic" if self.major == 3 else "--rollback-on-failure"
         for reason, values in (("a hook", "sinks=post-upgrade"), ("an object", "host=No_Host")):
             failed = self.helm_with_chart(
@@ -208,7 +208,7 @@ def main():
             voyage.tests_run,
             voyage.everything_can_be_read,
             voyage.upgrade,
-            voyage.a_failed_upgrade_is_taken_back,
+            voyage.a_failed_upgrade_is_rolled_back,
             voyage.rollback,
             voyage.others_fields_are_respected,
             voyage.others_objects_are_not_taken,

@@ -29,7 +29,7 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 """
 
 # Prints the arguments, environment and values that a HelmChart job receives.
-TELL = 'echo "args $0 $@"; echo "chart $CHART in $TARGET_NAMESPACE"; cat /config/*.yaml'
+PRINT_INPUTS = 'echo "args $0 $@"; echo "chart $CHART in $TARGET_NAMESPACE"; cat /config/*.yaml'
 
 
 def config_map(name, value):
@@ -85,23 +85,23 @@ class Test:
         self.cluster.kubectl("patch", "configmap", "first", "-p", '{"metadata": {"finalizers": null}}')
         wait_for("the object", lambda: self.value("first") == "2")
 
-    def what_goes_wrong_is_told(self):
+    def errors_are_reported(self):
         (self.files / "bad.yaml").write_text(
             "apiVersion: v1\nkind: Service\nmetadata: {name: bad}\nspec: {ports: [{port: 99999}]}\n"
         )
 
         def status_reports_error():
-            shown = self.cluster.skiff_command("status", "--data-dir", str(self.cluster.data)).stdout
-            return "bad " in shown and "99999" in shown and shown
+            output = self.cluster.skiff_command("status", "--data-dir", str(self.cluster.data)).stdout
+            return "bad " in output and "99999" in output and output
 
-        shown = wait_for("the error in the status", status_reports_error)
-        check("app " in shown, "both files are listed: " + shown)
+        output = wait_for("the error in the status", status_reports_error)
+        check("app " in output, "both files are listed: " + output)
         wait_for(
             "an event",
             lambda: "ApplyManifestFailed" in self.cluster.kubectl("get", "events", "-n", "kube-system").stdout,
         )
 
-    def files_removed_while_the_server_is_away_are_noticed(self):
+    def files_removed_while_the_server_is_down_are_noticed(self):
         self.cluster.stop()
         (self.files / "app.yaml").unlink()
         self.cluster.start()
@@ -110,7 +110,7 @@ class Test:
 
     def a_helm_chart_gets_its_job(self):
         archive = self.cluster.data / "helm.tar"
-        harness.docker_archive(archive, "example/helm:1", None, ["/bin/sh", "-c", TELL])
+        harness.docker_archive(archive, "example/helm:1", None, ["/bin/sh", "-c", PRINT_INPUTS])
         self.cluster.image("import", str(archive))
         self.cluster.kubectl("-n", "kube-system", "create", "job", "helm-install-web", "--image=example/helm:1")
         (self.files / "chart.yaml").write_text(CHART)
@@ -127,8 +127,8 @@ class Test:
         def job_log():
             return self.cluster.kubectl("logs", "-n", "kube-system", "job/helm-install-web", ok=False).stdout
 
-        shown = wait_for("the Job's log", lambda: "tag: one" in (log := job_log()) and log)
-        check("chart web/web in shop" in shown, shown)
+        output = wait_for("the Job's log", lambda: "tag: one" in (log := job_log()) and log)
+        check("chart web/web in shop" in output, output)
 
     def values_that_change_run_helm_again(self):
         config = (
@@ -141,7 +141,7 @@ class Test:
 
         wait_for("new values", lambda: "extra: yes" in job_log())
 
-    def a_chart_without_a_release_goes_at_once(self):
+    def a_chart_without_a_release_is_deleted_at_once(self):
         (self.files / "chart.yaml").unlink()
         wait_for("the report", lambda: "not deleted: HelmChart kube-system/web" in self.addons())
         self.cluster.kubectl("-n", "kube-system", "delete", "helmchart", "web")
@@ -190,11 +190,11 @@ def main():
             test.files_are_applied_and_changed,
             test.a_file_that_is_being_replaced_deletes_nothing,
             test.an_object_that_was_terminating_is_applied_again,
-            test.what_goes_wrong_is_told,
-            test.files_removed_while_the_server_is_away_are_noticed,
+            test.errors_are_reported,
+            test.files_removed_while_the_server_is_down_are_noticed,
             test.a_helm_chart_gets_its_job,
             test.values_that_change_run_helm_again,
-            test.a_chart_without_a_release_goes_at_once,
+            test.a_chart_without_a_release_is_deleted_at_once,
             test.every_built_in_field_is_described,
         ],
         test.cluster,

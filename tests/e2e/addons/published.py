@@ -35,7 +35,7 @@ REPLACEMENTS = {
 
 
 def fetch(module):
-    """Where a module's files lie, or why they do not."""
+    """Downloads a Go module, and returns (directory, error)."""
     done = subprocess.run(
         ["go", "mod", "download", "-json", module],
         capture_output=True,
@@ -44,10 +44,10 @@ def fetch(module):
         env=dict(os.environ, GOTOOLCHAIN="local"),
     )
     try:
-        told = json.loads(done.stdout)
+        result = json.loads(done.stdout)
     except ValueError:
-        told = {"Error": done.stderr.strip()}
-    return told.get("Dir"), told.get("Error")
+        result = {"Error": done.stderr.strip()}
+    return result.get("Dir"), result.get("Error")
 
 
 def is_established(definition):
@@ -63,15 +63,15 @@ class Installation:
         self.values = values
         self.env = dict(os.environ, KUBECONFIG=str(cluster.kubeconfig), HOME=str(cluster.data))
 
-    def helm(self, *words):
+    def helm(self, *args):
         done = subprocess.run(
-            [str(harness.tools_dir() / "helm"), *words, "-n", self.name],
+            [str(harness.tools_dir() / "helm"), *args, "-n", self.name],
             capture_output=True,
             text=True,
             env=self.env,
             timeout=300,
         )
-        check(done.returncode == 0, f"helm {words[0]}: {done.stderr[-2000:]}")
+        check(done.returncode == 0, f"helm {args[0]}: {done.stderr[-2000:]}")
 
     def run(self):
         if self.values is None:

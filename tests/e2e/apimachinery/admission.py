@@ -120,23 +120,24 @@ def an_injected_container_is_admitted_like_the_others():
         mutations=[{"patchType": "ApplyConfiguration", "applyConfiguration": {"expression": count}}],
     )
     webhook("Mutating", "inject", rules("pods"))
-    told = cluster.kubectl("run", "web", "--image=web").stderr
-    check(LONG.strip() in told, told)
+    stderr = cluster.kubectl("run", "web", "--image=web").stderr
+    check(LONG.strip() in stderr, stderr)
     pod = cluster.json("get", "pod", "web")
     own, sidecar = pod["spec"]["containers"]
     check(
         sidecar["volumeMounts"] == own["volumeMounts"] and sidecar["resources"]["limits"] == {"cpu": "1"}, str(sidecar)
     )
     check(pod["metadata"]["labels"]["containers"] == "2", "the policy was not asked again")
-    notes = audited("pods")
+    annotations = audited("pods")
     check(
-        notes["inject.example.com/injected"] == "yes"
-        and "restricted" in notes["pod-security.kubernetes.io/audit-violations"],
-        str(notes),
+        annotations["inject.example.com/injected"] == "yes"
+        and "restricted" in annotations["pod-security.kubernetes.io/audit-violations"],
+        str(annotations),
     )
     check(
-        json.loads(notes["mutation.webhook.admission.k8s.io/round_0_index_0"])["mutated"] and "mesh" not in str(notes),
-        str(notes),
+        json.loads(annotations["mutation.webhook.admission.k8s.io/round_0_index_0"])["mutated"]
+        and "mesh" not in str(annotations),
+        str(annotations),
     )
 
 
@@ -153,23 +154,25 @@ def a_policy_may_only_warn_and_audit():
         validations=[{"expression": "variables.size.isLessThan(quantity('1Gi'))", "message": "large"}],
         auditAnnotations=[{"key": "asked", "valueExpression": "string(object.data.size)"}],
     )
-    told = create("v1", "ConfigMap", "watched", data={"size": "2Gi"}).stderr
-    check(told == "Warning: Validation failed for ValidatingAdmissionPolicy 'size' with binding 'size': large\n", told)
-    notes = audited("configmaps")
+    stderr = create("v1", "ConfigMap", "watched", data={"size": "2Gi"}).stderr
     check(
-        notes["size/asked"] == "2Gi"
-        and '"message":"large"' in notes["validation.policy.admission.k8s.io/validation_failure"],
-        str(notes),
+        stderr == "Warning: Validation failed for ValidatingAdmissionPolicy 'size' with binding 'size': large\n", stderr
+    )
+    annotations = audited("configmaps")
+    check(
+        annotations["size/asked"] == "2Gi"
+        and '"message":"large"' in annotations["validation.policy.admission.k8s.io/validation_failure"],
+        str(annotations),
     )
     check(create("v1", "ConfigMap", "other", data={"size": "2Gi"}).stderr == "", "it is about one name only")
 
 
 def rejection_keeps_causes():
     webhook("Validating", "refuse", rules("configmaps"))
-    told = cluster.kubectl(
+    stderr = cluster.kubectl(
         "create", "-f", "-", ok=False, stdin="apiVersion: v1\nkind: ConfigMap\nmetadata: {name: big}"
     ).stderr
-    check('The ConfigMap "big" is invalid: data.size: too large' in told, told)
+    check('The ConfigMap "big" is invalid: data.size: too large' in stderr, stderr)
 
 
 def an_unresponsive_webhook_times_out():
@@ -227,17 +230,17 @@ def a_webhook_sees_the_version_it_asked_for():
 
 def writing_it_again_migrates_it():
     cluster.kubectl("replace", "-f", "-", stdin=json.dumps(cluster.json("get", "ropes.v2.example.com", "sheet")))
-    asked = len(hooks.reviews)
+    review_count = len(hooks.reviews)
     cluster.kubectl("get", "ropes.v2.example.com", "sheet")
-    check(len(hooks.reviews) == asked, "it is still stored in v1")
+    check(len(hooks.reviews) == review_count, "it is still stored in v1")
 
 
 def a_watch_after_a_list_reports_listed_objects():
     ropes = "/apis/example.com/v1/ropes"
     since = json.loads(cluster.kubectl("get", "--raw", ropes).stdout)["metadata"]["resourceVersion"]
     cluster.kubectl("delete", "rope", "sheet")
-    heard = cluster.kubectl("get", "--raw", f"{ropes}?watch=1&timeoutSeconds=1&resourceVersion={since}").stdout
-    check([(e["type"], e["object"]["m"]) for e in map(json.loads, heard.splitlines())] == [("DELETED", 4)], heard)
+    events = cluster.kubectl("get", "--raw", f"{ropes}?watch=1&timeoutSeconds=1&resourceVersion={since}").stdout
+    check([(e["type"], e["object"]["m"]) for e in map(json.loads, events.splitlines())] == [("DELETED", 4)], events)
 
 
 def define_trips(properties, *expressions):
@@ -304,15 +307,15 @@ def rules_know_the_types_of_their_schema():
         "-",
         stdin=json.dumps({"apiVersion": "example.com/v1", "kind": "Trip", "metadata": {"name": "t"}, "spec": spec}),
     )
-    told = cluster.kubectl("patch", "trip", "t", "--type=merge", "-p", '{"spec": {"lasts": "25h"}}', ok=False).stderr
-    check("failed rule: self.start" in told, told)
+    stderr = cluster.kubectl("patch", "trip", "t", "--type=merge", "-p", '{"spec": {"lasts": "25h"}}', ok=False).stderr
+    check("failed rule: self.start" in stderr, stderr)
 
 
 def objects_survive_a_stricter_crd():
     properties = {name: schema for name, schema in TRIP.items() if name != "cargo"}
     define_trips({**properties, "flag": {"type": "string", "default": "red"}}, "self.miles > 100.0", "self == oldSelf")
-    told = cluster.kubectl("label", "trip", "t", "seen=yes").stderr
-    check("Warning: spec: Invalid value: failed rule: self.miles > 100.0" in told, told)
+    stderr = cluster.kubectl("label", "trip", "t", "seen=yes").stderr
+    check("Warning: spec: Invalid value: failed rule: self.miles > 100.0" in stderr, stderr)
     trip = cluster.json("get", "trip", "t")
     check(
         trip["metadata"]["generation"] == 1 and trip["spec"]["flag"] == "red" and "cargo" not in trip["spec"], str(trip)

@@ -120,12 +120,12 @@ def main():
         check(SCHEMA in merged["definitions"], "OpenAPI v2 without ships")
         check(cluster.json("get", "sh", "batavia")["spec"] == {"flag": "NL"}, "kubectl get sh")
         # Controllers send requests too.
-        user, groups, _ = [entry for entry in harbor.askers if entry[2].endswith("/ships/batavia")][-1]
+        user, groups, _ = [entry for entry in harbor.requests if entry[2].endswith("/ships/batavia")][-1]
         check(user == "system:admin" and "system:masters" in groups, f"{user} {groups}")
         token = cluster.kubectl("create", "token", "default").stdout.strip()
         cluster.kubectl("--token", token, "get", "--raw", f"/apis/{GROUP}/{VERSION}")  # fails if the token is forwarded
 
-    def watches_are_passed_on():
+    def watches_are_proxied():
         watch = subprocess.Popen(
             [
                 str(harness.tools_dir() / "kubectl"),
@@ -149,7 +149,7 @@ def main():
             watch.kill()
             watch.wait()
 
-    def upgrades_are_passed_on():
+    def upgrades_are_proxied():
         user = cluster.json("config", "view", "--raw")["users"][0]["user"]
         for name, field in (("admin.pem", "client-certificate-data"), ("admin-key.pem", "client-key-data")):
             (cluster.data / name).write_bytes(base64.b64decode(user[field]))
@@ -160,14 +160,14 @@ def main():
                 f"GET /apis/{GROUP}/{VERSION}/namespaces/default/ships/vasa/bridge HTTP/1.1\r\nHost: kubernetes\r\n"
                 "Connection: Upgrade\r\nUpgrade: echo\r\n\r\n".encode()
             )
-            with connection.makefile("rb") as answer:
-                check(b" 101 " in answer.readline(), "no upgrade")
-                while answer.readline() != b"\r\n":
+            with connection.makefile("rb") as response:
+                check(b" 101 " in response.readline(), "no upgrade")
+                while response.readline() != b"\r\n":
                     pass
                 connection.sendall(b"ahoy\n")
-                check(answer.readline() == b"ahoy\n", "no echo")
+                check(response.readline() == b"ahoy\n", "no echo")
 
-    def a_namespace_that_goes_takes_its_ships_along():
+    def namespace_deletion_removes_aggregated_objects():
         cluster.kubectl("create", "namespace", "dock")
         cluster.kubectl("create", "-n", "dock", "-f", "-", stdin=ship("mayflower"))
         cluster.kubectl("delete", "namespace", "dock", "--timeout=60s")
@@ -206,9 +206,9 @@ def main():
             one_without_a_server_is_unavailable,
             it_is_available_once_it_answers,
             its_kinds_are_like_all_others,
-            watches_are_passed_on,
-            upgrades_are_passed_on,
-            a_namespace_that_goes_takes_its_ships_along,
+            watches_are_proxied,
+            upgrades_are_proxied,
+            namespace_deletion_removes_aggregated_objects,
             owners_and_their_dependents_may_live_on_either_side,
             one_that_stops_is_unavailable_again,
         ],

@@ -17,7 +17,7 @@ cluster = Cluster(flags=["--token", TOKEN, "--disable", "kubelet,proxy"])
 
 
 def refused(*flags, data=None):
-    """What `skiff server FLAGS` says on its way out."""
+    """Expects `skiff server FLAGS` to fail, and returns the error line."""
     done = subprocess.run(
         [cluster.skiff, "server", "--data-dir", str(data or cluster.data)] + list(flags),
         capture_output=True,
@@ -30,14 +30,14 @@ def refused(*flags, data=None):
     return lines[0]
 
 
-def ask(method, path, body=None, kind="application/json", token=TOKEN, port=6443):
+def request(method, path, body=None, kind="application/json", token=TOKEN, port=6443):
     connection = http.client.HTTPSConnection("127.0.0.1", port, timeout=20, context=ssl._create_unverified_context())
     headers = {"Content-Type": kind}
     if token:
         headers["Authorization"] = "Bearer " + token
     connection.request(method, path, body, headers)
-    answer = connection.getresponse()
-    return answer.status, answer.read().decode(errors="replace")
+    response = connection.getresponse()
+    return response.status, response.read().decode(errors="replace")
 
 
 def start():
@@ -77,22 +77,25 @@ def bad_bodies():
         ('{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"x"},"data":{"a":"' + "x" * (2 << 20) + '"}}', 422),
     ]
     for body, expected in rows:
-        status, text = ask("POST", maps, body)
+        status, text = request("POST", maps, body)
         check(status == expected and '"kind":"Status"' in text, f"{body[:60]}: {status}, not {expected}: {text[:200]}")
     strict = '{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"x"},"colour":"red"}'
-    status, text = ask("POST", maps + "?fieldValidation=Strict", strict)
+    status, text = request("POST", maps + "?fieldValidation=Strict", strict)
     check(status == 400 and 'unknown field \\"colour\\"' in text, f"strict: {status} {text}")
-    check(ask("POST", maps + "?fieldValidation=Ignore", strict)[0] == 201, "ignore")
-    check(ask("POST", maps, "<a/>", "application/xml")[0] == 415, "xml")
-    check(ask("GET", maps, token=None)[0] == 401 and ask("GET", maps, token="guess")[0] == 401, "who are you")
-    check(ask("GET", "/apis/none/v1/things")[0] == 404, "unknown group")
+    check(request("POST", maps + "?fieldValidation=Ignore", strict)[0] == 201, "ignore")
+    check(request("POST", maps, "<a/>", "application/xml")[0] == 415, "xml")
+    check(
+        request("GET", maps, token=None)[0] == 401 and request("GET", maps, token="guess")[0] == 401,
+        "an unauthenticated request was accepted",
+    )
+    check(request("GET", "/apis/none/v1/things")[0] == 404, "unknown group")
     stale = '{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"kept","resourceVersion":"1"}}'
-    check(ask("PUT", maps + "/kept", stale)[0] == 409, "stale")
-    check(ask("GET", "/readyz")[1] == "ok", "the server is still there")
+    check(request("PUT", maps + "/kept", stale)[0] == 409, "stale")
+    check(request("GET", "/readyz")[1] == "ok", "the server is still there")
 
 
 def both_versions_of_http():
-    """A client that sends too much reads why, whichever version it speaks."""
+    """An oversized request gets status 413 over both HTTP versions."""
     body = cluster.data / "body"
     body.write_bytes(b"x" * (4 << 20))
     for flag, version in (("--http2", "2"), ("--http1.1", "1.1")):
@@ -152,13 +155,13 @@ def full_disk():
         body = json.dumps(
             {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"a": "x" * size}}
         )
-        status, text = ask("POST", maps, body, port=7443)
+        status, text = request("POST", maps, body, port=7443)
         if status == 201:
             kept.append(name)
         return status, text
 
     def all_objects_exist():
-        names = {item["metadata"]["name"] for item in json.loads(ask("GET", maps, port=7443)[1])["items"]}
+        names = {item["metadata"]["name"] for item in json.loads(request("GET", maps, port=7443)[1])["items"]}
         return set(kept) <= names
 
     try:
@@ -172,10 +175,10 @@ def full_disk():
                 break
         check(status == 503 and "disk is full" in text, f"{status} {text[:300]}")
         check(all_objects_exist(), "reads go on, and show all that was acknowledged")
-        check("store" in ask("GET", "/readyz?verbose", port=7443)[1], "readiness says so")
+        check("store" in request("GET", "/readyz?verbose", port=7443)[1], "readiness says so")
         (disk / "filler").unlink()
         harness.wait_for("writing again", lambda: create(f"again-{len(kept)}")[0] == 201)
-        harness.wait_for("readiness", lambda: ask("GET", "/readyz", port=7443)[1] == "ok")
+        harness.wait_for("readiness", lambda: request("GET", "/readyz", port=7443)[1] == "ok")
         small.kill()
         small.start()
         check(all_objects_exist(), "after a kill and a restart too")

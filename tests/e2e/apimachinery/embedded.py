@@ -7,6 +7,6 @@ import tempfile
 import sdk
 
 with tempfile.TemporaryDirectory(prefix="skiff-sdk-") as home:
-    told = sdk.run(sdk.build_example("embedded", home)).splitlines()
-    assert len(told) == 6 and all(re.fullmatch(r"web-\S+ runs on sim-[02]", line) for line in told), told
+    output = sdk.run(sdk.build_example("embedded", home)).splitlines()
+    assert len(output) == 6 and all(re.fullmatch(r"web-\S+ runs on sim-[02]", line) for line in output), output
 print("ok")

@@ -151,16 +151,16 @@ class Test:
     def send(self, method, path, body=None):
         """Returns the answer without its managedFields, or None if the request is refused as invalid."""
         path = ("/api/" if path.startswith("v1/") else "/apis/") + path
-        status, answer = self.cluster.request(method, path, body)
-        check(status < 300 or status == 422, f"{method} {path}: {status} {answer}")
-        answer["metadata"].pop("managedFields", None)
-        return answer if status < 300 else None
+        status, response = self.cluster.request(method, path, body)
+        check(status < 300 or status == 422, f"{method} {path}: {status} {response}")
+        response["metadata"].pop("managedFields", None)
+        return response if status < 300 else None
 
     def has(self, feature):
-        answer = self.send(
+        response = self.send(
             "POST", feature.path + "?dryRun=All", {"metadata": {"name": feature.name}, "spec": feature.spec}
         )
-        return feature.word in json.dumps(answer, sort_keys=True)
+        return feature.word in json.dumps(response, sort_keys=True)
 
     def is_strict(self):
         path = "networking.k8s.io/v1" + NS + "networkpolicies?dryRun=All"
@@ -216,7 +216,7 @@ class Test:
         spec = {"selector": {"matchLabels": LABELS}, "template": TEMPLATE}
         paths = [self.create("apps/v1" + NS + kind, "x", spec=spec) for kind in ("deployments", "replicasets")]
         answers = [self.send("PATCH", path + "/status", {"status": {"terminatingReplicas": 1}}) for path in paths]
-        [kept] = {"terminatingReplicas" in answer["status"] for answer in answers}
+        [kept] = {"terminatingReplicas" in response["status"] for response in answers}
         return kept
 
     def can_impersonate_for_one_verb(self):
@@ -235,8 +235,8 @@ class Test:
         path = "/apis/" + self.create("resource.k8s.io/v1" + NS + "resourceclaims", "c", spec={}) + "/status"
         harness.wait_for("the role", lambda: self.cluster.request("GET", path, user="user")[0] == 200)
         status = {"allocation": {}, "reservedFor": [{"resource": "pods", "name": "p", "uid": "u"}]}
-        code, answer = self.cluster.request("PATCH", path, {"status": status}, user="user")
-        check(code == 200 or "resourceclaims/binding" in answer["message"], answer)
+        code, response = self.cluster.request("PATCH", path, {"status": status}, user="user")
+        check(code == 200 or "resourceclaims/binding" in response["message"], response)
         return code != 200
 
     def baseline_allows(self, sysctl, version):
@@ -252,8 +252,8 @@ class Test:
     def csi_node_has_status(self):
         path = self.create("storage.k8s.io/v1/csinodes", "n", spec={"drivers": []})
         spec = {"drivers": [{"name": "a.io", "nodeID": "n"}]}
-        code, answer = self.cluster.request("PATCH", f"/apis/{path}/status", {"spec": spec})
-        check(code == 404 or (code == 200 and not answer["spec"]["drivers"]), answer)
+        code, response = self.cluster.request("PATCH", f"/apis/{path}/status", {"spec": spec})
+        check(code == 404 or (code == 200 and not response["spec"]["drivers"]), response)
         return code == 200
 
     def version(self, minor):

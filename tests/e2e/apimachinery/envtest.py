@@ -40,8 +40,8 @@ CRD = {
 }
 
 
-def openssl(*words):
-    subprocess.run(["openssl", *words], check=True, capture_output=True, cwd=home)
+def openssl(*args):
+    subprocess.run(["openssl", *args], check=True, capture_output=True, cwd=home)
 
 
 def make_certificates():
@@ -78,7 +78,7 @@ def make_certificates():
 
 
 class TestCluster:
-    """What run_steps() wants of a cluster."""
+    """The cluster interface that run_steps() requires."""
 
     def __init__(self):
         self.assets = pathlib.Path(
@@ -98,7 +98,7 @@ class TestCluster:
     def stop(self, name):
         process = self.running.pop(name)
         process.terminate()
-        check(process.wait(20) == 0, f"{name} was told to end: {process.returncode}")
+        check(process.wait(20) == 0, f"{name} did not exit cleanly: {process.returncode}")
 
     def start_api(self, *flags):
         self.start(
@@ -118,7 +118,7 @@ class TestCluster:
             *flags,
         )
         began = time.monotonic()
-        wait_for("/healthz", lambda: ask("admin", "GET", "/healthz")[0] == 200, pause=0.02)
+        wait_for("/healthz", lambda: request("admin", "GET", "/healthz")[0] == 200, pause=0.02)
         return time.monotonic() - began
 
     def tail(self, lines=40):
@@ -132,14 +132,14 @@ class TestCluster:
         shutil.rmtree(home, ignore_errors=True)
 
 
-def ask(user, method, path, body=None):
+def request(user, method, path, body=None):
     context = ssl.create_default_context(cafile=str(home / "apiserver.crt"))
     context.load_cert_chain(str(home / f"{user}.crt"), str(home / f"{user}.key"))
     connection = http.client.HTTPSConnection("127.0.0.1", API, timeout=10, context=context)
     try:
         connection.request(method, path, json.dumps(body) if body else None, {"Content-Type": "application/json"})
-        answer = connection.getresponse()
-        return answer.status, answer.read().decode()
+        response = connection.getresponse()
+        return response.status, response.read().decode()
     except OSError as problem:
         return 0, str(problem)
     finally:
@@ -174,15 +174,15 @@ def both_start():
 
     wait_for("/health", healthy, pause=0.02)
     print(f"     the API server is healthy after {testbed.start_api():.2f} s")
-    check(ask("admin", "GET", "/api/v1/namespaces/default")[0] == 200, "no namespace default")
+    check(request("admin", "GET", "/api/v1/namespaces/default")[0] == 200, "no namespace default")
 
 
 def an_api_server_and_nothing_else():
     crds = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-    check(ask("admin", "POST", crds, CRD)[0] == 201, "no custom resource")
-    wait_for("the custom resource", lambda: ask("admin", "GET", "/apis/x.io/v1/boats")[0] == 200)
+    check(request("admin", "POST", crds, CRD)[0] == 201, "no custom resource")
+    wait_for("the custom resource", lambda: request("admin", "GET", "/apis/x.io/v1/boats")[0] == 200)
     boat = {"apiVersion": "x.io/v1", "kind": "Boat", "metadata": {"name": "ark"}}
-    check(ask("admin", "POST", "/apis/x.io/v1/namespaces/default/boats", boat)[0] == 201, "no boat")
+    check(request("admin", "POST", "/apis/x.io/v1/namespaces/default/boats", boat)[0] == 201, "no boat")
     labels = {"a": "b"}
     pod = {"containers": [{"name": "c", "image": "i"}]}
     deployment = {
@@ -191,19 +191,25 @@ def an_api_server_and_nothing_else():
         "metadata": {"name": "d"},
         "spec": {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}},
     }
-    check(ask("admin", "POST", "/apis/apps/v1/namespaces/default/deployments", deployment)[0] == 201, "no Deployment")
+    check(
+        request("admin", "POST", "/apis/apps/v1/namespaces/default/deployments", deployment)[0] == 201, "no Deployment"
+    )
     one = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": pod}
-    status, text = ask("admin", "POST", "/api/v1/namespaces/default/pods", one)
+    status, text = request("admin", "POST", "/api/v1/namespaces/default/pods", one)
     check(status == 201, text)
-    check(ask("guest", "GET", "/api/v1/secrets")[0] == 403, "a guest reads Secrets")
-    check(not json.loads(ask("admin", "GET", "/apis/apps/v1/replicasets")[1])["items"], "somebody acts on Deployments")
-    check(not json.loads(ask("admin", "GET", "/api/v1/serviceaccounts")[1])["items"], "a ServiceAccount was created")
+    check(request("guest", "GET", "/api/v1/secrets")[0] == 403, "a guest reads Secrets")
+    check(
+        not json.loads(request("admin", "GET", "/apis/apps/v1/replicasets")[1])["items"], "somebody acts on Deployments"
+    )
+    check(
+        not json.loads(request("admin", "GET", "/api/v1/serviceaccounts")[1])["items"], "a ServiceAccount was created"
+    )
 
 
 def state_outlives_the_api_server():
     testbed.stop("kube-apiserver")
     testbed.start_api()
-    wait_for("the boat", lambda: ask("admin", "GET", "/apis/x.io/v1/namespaces/default/boats/ark")[0] == 200)
+    wait_for("the boat", lambda: request("admin", "GET", "/apis/x.io/v1/namespaces/default/boats/ark")[0] == 200)
     testbed.stop("kube-apiserver")
 
 
@@ -211,10 +217,10 @@ def the_directory_selects_the_version():
     skiff = os.environ.get("SKIFF", harness.ROOT / "build" / "skiff")
     subprocess.run([skiff, "envtest", "--emulated-version", "1.35", testbed.assets], check=True, capture_output=True)
     testbed.start_api("--feature-gates=HostnameOverride=false,CBORServingAndStorage=true")
-    check(json.loads(ask("admin", "GET", "/version")[1])["minor"] == "35", "not 1.35")
+    check(json.loads(request("admin", "GET", "/version")[1])["minor"] == "35", "not 1.35")
     check("warning: feature gate CBORServingAndStorage cannot be switched" in testbed.tail(), testbed.tail())
     pod = {"metadata": {"name": "q"}, "spec": {"hostnameOverride": "h", "containers": [{"name": "c", "image": "i"}]}}
-    status, text = ask("admin", "POST", "/api/v1/namespaces/default/pods", pod)
+    status, text = request("admin", "POST", "/api/v1/namespaces/default/pods", pod)
     check(status == 201 and "hostnameOverride" not in json.loads(text)["spec"], text)
     testbed.stop("kube-apiserver")
     testbed.stop("etcd")

@@ -86,13 +86,13 @@ class Webhook:
             def do_POST(self):
                 review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
                 outer.reviews.append((self.path.split("?")[0], review["request"]))
-                answer = json.dumps(
+                response = json.dumps(
                     {**review, "request": None, "response": outer.respond(self.path, review["request"])}
                 ).encode()
                 self.send_response(200)
-                self.send_header("Content-Length", str(len(answer)))
+                self.send_header("Content-Length", str(len(response)))
                 self.end_headers()
-                self.wfile.write(answer)
+                self.wfile.write(response)
 
             def log_message(self, *args):
                 pass
@@ -181,7 +181,7 @@ def main():
         refused = apply(boat("eve", sails=-1), ok=False).stderr
         check("spec.sails in body should be greater than or equal to 0" in refused, refused)
 
-    def webhooks_are_asked():
+    def webhooks_are_called():
         hook = Webhook(cluster.data)
         apply(
             hook.configuration("MutatingWebhookConfiguration", "/label"),
@@ -204,7 +204,7 @@ def main():
             cluster.kubectl("delete", kind, "boats")
         apply(boat("dora"))
 
-    def a_definition_takes_its_objects_along():
+    def crd_deletion_removes_its_objects():
         cluster.kubectl("delete", "crd", "boats.example.com", "--timeout=60s")
         check(cluster.kubectl("get", "boats", ok=False).returncode != 0, "boats are still listed")
         wait_for("discovery without the group", lambda: "example.com" not in cluster.kubectl("api-versions").stdout)
@@ -280,8 +280,13 @@ def main():
         def dock(version, name):
             document = {"apiVersion": f"example.com/{version}", "kind": "Dock", "metadata": {"name": name}}
             path = f"/apis/example.com/{version}/namespaces/default/docks"
-            made = json.loads(cluster.kubectl("create", "--raw", path, "-f", "-", stdin=json.dumps(document)).stdout)
-            return {"apiVersion": made["apiVersion"], "kind": "Dock", "name": name, "uid": made["metadata"]["uid"]}
+            created = json.loads(cluster.kubectl("create", "--raw", path, "-f", "-", stdin=json.dumps(document)).stdout)
+            return {
+                "apiVersion": created["apiVersion"],
+                "kind": "Dock",
+                "name": name,
+                "uid": created["metadata"]["uid"],
+            }
 
         def dependent(name, owner):
             apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "ownerReferences": [owner]}})
@@ -360,9 +365,9 @@ def main():
             its_rules_hold,
             pdb_uses_crd_scale,
             an_annotation_applied_with_a_status_has_an_owner,
-            webhooks_are_asked,
+            webhooks_are_called,
             a_dead_webhook_fails_as_its_policy_says,
-            a_definition_takes_its_objects_along,
+            crd_deletion_removes_its_objects,
             objects_are_migrated_to_another_version,
             owners_outlive_their_versions,
             kinds_may_be_called_like_built_in_ones,

@@ -391,8 +391,8 @@ def errors_below_a_long_key():
             "metadata": {"name": "a"},
             "a": {long: dict.fromkeys(keys(10_000), manager)},
         }
-        answer = apply(status, f"{CUSTOM}/a?fieldManager={manager}", body)
-    check("10000 conflicts" in answer["message"], answer["message"][:100])
+        response = apply(status, f"{CUSTOM}/a?fieldManager={manager}", body)
+    check("10000 conflicts" in response["message"], response["message"][:100])
 
 
 def printer_columns():

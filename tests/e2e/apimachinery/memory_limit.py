@@ -97,7 +97,7 @@ def unfinished_bodies():
 def other_users_keep_their_share():
     review = json.dumps({"spec": {"nonResourceAttributes": {"verb": "get", "path": "/"}}}).ljust(3_000_000)
 
-    def ask(user):
+    def request(user):
         return send(
             "POST",
             "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews",
@@ -124,7 +124,7 @@ def other_users_keep_their_share():
             held.enter_context(
                 stalled_clients(20, f"POST {CORE}secrets{HEAD}Content-Length: {len(body)}\r\n\r\n".encode() + body)
             )
-            before, other, after = ask("admin"), ask("other"), ask("admin")
+            before, other, after = request("admin"), request("other"), request("admin")
             check(other == 201, "another user is refused")
             return 201 not in (before, after)
 

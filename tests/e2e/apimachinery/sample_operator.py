@@ -26,10 +26,10 @@ class Operator:
 
     def start(self):
         token = self.cluster.kubectl("create", "token", "gardener").stdout.strip()
-        shown = self.cluster.json("config", "view", "--raw")
-        shown["users"][0]["user"] = {"token": token}
+        config = self.cluster.json("config", "view", "--raw")
+        config["users"][0]["user"] = {"token": token}
         kubeconfig = self.cluster.data / "operator.kubeconfig"
-        kubeconfig.write_text(json.dumps(shown))
+        kubeconfig.write_text(json.dumps(config))
         env = dict(os.environ, KUBECONFIG=str(kubeconfig), PROBES=f"127.0.0.1:{PROBES}")
         self.process = subprocess.Popen(self.command, env=env, stdout=open(self.log, "ab"), stderr=subprocess.STDOUT)
 
@@ -86,15 +86,15 @@ def main():
         operator.start()
         wait_for("a leader", lambda: cluster.json("get", "lease", "gardener")["spec"].get("holderIdentity"))
 
-    def what_is_asked_for_is_made():
+    def the_spec_is_reconciled():
         apply(garden("rose", "bean"))
         cluster.kubectl("wait", "--for=condition=Planted", "garden/back", "--timeout=30s")
         check(beds() == {"back-rose": "daily", "back-bean": "daily"}, str(beds()))
-        made = cluster.json("get", "garden", "back")
+        created = cluster.json("get", "garden", "back")
         check(
-            made["status"]["plants"] == 2
-            and made["status"]["observedGeneration"] == made["metadata"]["generation"] == 1,
-            str(made),
+            created["status"]["plants"] == 2
+            and created["status"]["observedGeneration"] == created["metadata"]["generation"] == 1,
+            str(created),
         )
         check("True" in cluster.kubectl("get", "garden", "back").stdout, "the column Planted is missing")
         wait_for("an event", lambda: "rose is planted" in cluster.kubectl("events", "--for=garden/back").stdout)
@@ -115,16 +115,16 @@ def main():
         def get(kind, name):
             return json.loads(cluster.kubectl("-n", "farm", "get", kind, name, "-o", "json", ok=False).stdout or "{}")
 
-        def undo(*words):
-            return cluster.skiff_command("undo", *words, "-n", "farm", "--data-dir", str(cluster.data)).stdout
+        def undo(*args):
+            return cluster.skiff_command("undo", *args, "-n", "farm", "--data-dir", str(cluster.data)).stdout
 
-        def reconciled_with_the_password(said):
+        def reconciled_with_the_password(output):
             cluster.kubectl("-n", "farm", "wait", "--for=condition=Planted", "garden/east", "--timeout=30s")
             secret = get("secret", "east-password")
-            check(secret["data"] == password, "the password has changed: " + said)
+            check(secret["data"] == password, "the password has changed: " + output)
             check(
                 [o["uid"] for o in secret["metadata"]["ownerReferences"]] == [get("garden", "east")["metadata"]["uid"]],
-                said,
+                output,
             )
 
         cluster.kubectl("create", "namespace", "farm")
@@ -166,7 +166,7 @@ def main():
             "sample operator",
             [
                 it_starts_and_leads,
-                what_is_asked_for_is_made,
+                the_spec_is_reconciled,
                 changes_are_followed,
                 another_takes_over,
                 undo_keeps_the_generated_password,

@@ -126,8 +126,8 @@ def through_kubectl():
 def post(connection, path, chunked, size=SIZE):
     headers = {} if chunked else {"Content-Length": str(size)}
     connection.request("POST", path, (PART for _ in range(size // len(PART))), headers, encode_chunked=chunked)
-    answer = connection.getresponse()
-    return answer.status, answer.read().decode()
+    response = connection.getresponse()
+    return response.status, response.read().decode()
 
 
 def peak():
@@ -135,13 +135,13 @@ def peak():
 
 
 def large_bodies_arrive():
-    post(connect(), PODS + "/sum", True, 10_000_000)  # what the first one needs stays
+    post(connect(), PODS + "/sum", True, 10_000_000)  # warms up the allocations that persist
     before = peak()
     for open_one in (connect, through_kubectl):
         for path in (PODS + "/sum", "/api/v1/namespaces/default/services/sink:80/proxy/sum"):
             for chunked in (True, False):
-                told = post(open_one(), path, chunked)
-                check(told == (200, SUM), f"{open_one.__name__} {path} chunked={chunked}: {told}")
+                result = post(open_one(), path, chunked)
+                check(result == (200, SUM), f"{open_one.__name__} {path} chunked={chunked}: {result}")
     harness.check_memory(peak() - before < 8_000, f"the server grew by {peak() - before} KiB")
 
 
@@ -149,15 +149,15 @@ def connections_are_reused():
     connection = connect()
     for chunked in (True, False, True):
         check(post(connection, PODS + "/sum", chunked) == (200, SUM), "a second request on the connection")
-        wire = connection.sock
-        check(wire is not None, "the server closed the connection")
+        sock = connection.sock
+        check(sock is not None, "the server closed the connection")
         connection.request("GET", "/readyz")
-        check(connection.getresponse().read() == b"ok" and connection.sock is wire, "another request after it")
+        check(connection.getresponse().read() == b"ok" and connection.sock is sock, "another request after it")
 
 
 def a_slow_pod_slows_its_client():
     for open_one in (connect, through_kubectl):
-        before, sent, told = peak(), [0], []
+        before, sent, result = peak(), [0], []
 
         def parts():
             for _ in range(SIZE // len(PART)):
@@ -166,7 +166,7 @@ def a_slow_pod_slows_its_client():
 
         def send(connection):
             connection.request("POST", PODS + "/slow", parts(), encode_chunked=True)
-            told.append(connection.getresponse().read().decode())
+            result.append(connection.getresponse().read().decode())
 
         thread = threading.Thread(target=send, args=[open_one()])
         thread.start()
@@ -180,7 +180,7 @@ def a_slow_pod_slows_its_client():
         check(sent[0] < SIZE / 2, f"{sent[0]} bytes are on their way to a pod that reads nothing")
         cluster.kubectl("get", f"--raw={PODS}/")
         thread.join(60)
-        check(told == [SUM], f"{told}, sent {sent[0]}")
+        check(result == [SUM], f"{result}, sent {sent[0]}")
         harness.check_memory(peak() - before < 8_000, f"the server grew by {peak() - before} KiB")
 
 
@@ -196,8 +196,8 @@ def an_early_response_is_delivered():
             if select.select([connection.sock], [], [], 0.2)[0]:
                 break
             connection.send(b"x")
-        answer = connection.getresponse()
-        check((answer.status, answer.read()) == (413, b"too much"), f"{open_one.__name__}: {answer.status}")
+        response = connection.getresponse()
+        check((response.status, response.read()) == (413, b"too much"), f"{open_one.__name__}: {response.status}")
 
 
 def streams_are_bidirectional():
@@ -205,15 +205,15 @@ def streams_are_bidirectional():
     connection.putrequest("POST", PODS + "/echo")
     connection.putheader("Transfer-Encoding", "chunked")
     connection.endheaders()
-    answer = None
+    response = None
     for word in (b"one", b"two", b"three"):
         connection.send(b"%x\r\n%s\r\n" % (len(word), word))
-        answer = answer or connection.response_class(connection.sock, method="POST")
-        if answer.fp and answer.headers is None:
-            answer.begin()
-        check(answer.read(len(word)) == word, f"{word} does not come back")
+        response = response or connection.response_class(connection.sock, method="POST")
+        if response.fp and response.headers is None:
+            response.begin()
+        check(response.read(len(word)) == word, f"{word} does not come back")
     connection.send(b"0\r\n\r\n")
-    check(answer.read() == b"", "the end")
+    check(response.read() == b"", "the end")
 
 
 def a_client_disconnect_is_cleaned_up():

@@ -50,12 +50,12 @@ class LoadGenerator:
     def __init__(self, host, port):
         self.host, self.port = host, port
         self.good, self.errors = 0, []
-        self.over = False
+        self.stopped = False
         self.thread = threading.Thread(daemon=True, target=self.run)
         self.thread.start()
 
     def run(self):
-        while not self.over:
+        while not self.stopped:
             try:
                 status, _ = http_get(self.host, self.port)
                 if status == 200:
@@ -67,7 +67,7 @@ class LoadGenerator:
             time.sleep(0.005)
 
     def stop(self):
-        self.over = True
+        self.stopped = True
         self.thread.join()
 
 
@@ -140,7 +140,7 @@ def scale():
 
 def rolling_update_loses_nothing():
     cluster.image("tag", "skiff/demo", "skiff/demo:v2")
-    hammers = [LoadGenerator(service_ip(), 80), LoadGenerator(node_ip(), 30080)]
+    generators = [LoadGenerator(service_ip(), 80), LoadGenerator(node_ip(), 30080)]
     try:
         cluster.kubectl("set", "image", "deployment/web", "web=skiff/demo:v2")
         cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
@@ -149,10 +149,10 @@ def rolling_update_loses_nothing():
         cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
         wait_for("deletion of the old pods", lambda: len(cluster.json("get", "pods", "-l", "app=web")["items"]) == 3)
     finally:
-        for hammer in hammers:
-            hammer.stop()
-    errors = [e for hammer in hammers for e in hammer.errors]
-    good = sum(hammer.good for hammer in hammers)
+        for load in generators:
+            load.stop()
+    errors = [e for load in generators for e in load.errors]
+    good = sum(load.good for load in generators)
     check(not errors, f"{len(errors)} of {good + len(errors)} requests failed: {errors[:3]}")
     print(f"     {good} requests, no error")
     image = cluster.json("get", "deployment", "web")["spec"]["template"]["spec"]["containers"][0]["image"]
@@ -232,7 +232,7 @@ def killed_under_load():
     before = container_ids()
     wait_for("the shims of deleted pods to exit", lambda: len(cluster.shims()) == len(before))
     shims = sorted(cluster.shims())
-    hammer = LoadGenerator(service_ip(), 80)
+    load = LoadGenerator(service_ip(), 80)
     acknowledged = []
     over = threading.Event()
 
@@ -258,17 +258,17 @@ def killed_under_load():
     check(len(acknowledged) > 5 and not set(acknowledged) - kept, f"lost: {set(acknowledged) - kept}")
     wait_for("3 Ready pods", lambda: len(ready_pods()) == 3)
     time.sleep(2)
-    hammer.stop()
+    load.stop()
     check(container_ids() == before, f"containers changed: {before} -> {container_ids()}")
     check(sorted(cluster.shims()) == shims, "shims changed")
-    check(not hammer.errors, f"{len(hammer.errors)} requests failed while the server was down: {hammer.errors[:3]}")
+    check(not load.errors, f"{len(load.errors)} requests failed while the server was down: {load.errors[:3]}")
     wait_for("requests to spread", lambda: len(spread(service_ip(), 80)) == 3)
 
 
 def upgraded():
     """Another executable takes the old one's place, as an upgrade does; the server is started again with it."""
     before, shims = container_ids(), sorted(cluster.shims())
-    hammer = LoadGenerator(service_ip(), 80)
+    load = LoadGenerator(service_ip(), 80)
     fresh = cluster.data / "skiff"
     shutil.copy(cluster.skiff, fresh)
     with open(fresh, "ab") as program:
@@ -278,9 +278,9 @@ def upgraded():
     cluster.start()
     wait_for("3 Ready pods", lambda: len(ready_pods()) == 3)
     time.sleep(1)
-    hammer.stop()
+    load.stop()
     check(container_ids() == before and sorted(cluster.shims()) == shims, "containers or shims changed")
-    check(not hammer.errors, f"{len(hammer.errors)} requests failed during the upgrade: {hammer.errors[:3]}")
+    check(not load.errors, f"{len(load.errors)} requests failed during the upgrade: {load.errors[:3]}")
     name = sorted(before)[0]
     cluster.kubectl("delete", "pod", name, "--timeout=30s")  # an old shim obeys the new server
     wait_for("3 Ready pods", lambda: len(ready_pods()) == 3 and name not in container_ids())

@@ -22,8 +22,8 @@ def sql(text, *more, ok=True):
 
 def is_ready():
     done = cluster.kubectl("wait", "--for=condition=Ready", "pod/db-0", "--timeout=60s", ok=False)
-    said = "" if done.returncode == 0 else cluster.kubectl("logs", "db-0", ok=False).stdout
-    check(done.returncode == 0, done.stderr + said[-2000:])
+    output = "" if done.returncode == 0 else cluster.kubectl("logs", "db-0", ok=False).stdout
+    check(done.returncode == 0, done.stderr + output[-2000:])
 
 
 def a_database_runs_on_a_pvc():
@@ -72,7 +72,7 @@ def committed_rows_survive_that_everything_is_killed():
             stderr=subprocess.DEVNULL,
             text=True,
         )
-        told = [int(writer.stdout.readline()) for _ in range(200)]
+        acknowledged = [int(writer.stdout.readline()) for _ in range(200)]
         for process in processes():
             try:
                 os.kill(process, signal.SIGKILL)
@@ -81,11 +81,11 @@ def committed_rows_survive_that_everything_is_killed():
         cluster.process.wait()
         writer.kill()
         rest = writer.communicate()[0]
-        told += map(int, rest[: rest.rfind("\n") + 1].split())  # the last line may be cut
+        acknowledged += map(int, rest[: rest.rfind("\n") + 1].split())  # the last line may be cut
         cluster.start()
         wait_for("the database", lambda: sql("select 1", ok=False).stdout == "1\n", 60)
         kept = set(map(int, sql("select n from kept").stdout.split()))
-        check(kept.issuperset(told), f"rows are lost: {sorted(set(told) - kept)}")
+        check(kept.issuperset(acknowledged), f"rows are lost: {sorted(set(acknowledged) - kept)}")
 
 
 def another_pod_finds_the_data():
@@ -100,7 +100,7 @@ def another_pod_finds_the_data():
 
 def other_pods_reach_it_by_name():
     is_ready()
-    # By its log: `run -i` loses what is said before it has attached. The name follows the readiness by a moment.
+    # Reads the log, because `run -i` loses output from before it attaches. The DNS record lags behind readiness.
     cluster.kubectl(
         "run",
         "client",

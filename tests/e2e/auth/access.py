@@ -63,7 +63,7 @@ class Provider:
         outer = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
-            def answer(self, document):
+            def respond(self, document):
                 body = json.dumps(document).encode()
                 self.send_response(200)
                 self.send_header("Content-Type", "application/json")
@@ -73,12 +73,12 @@ class Provider:
 
             def do_GET(self):
                 if self.path.endswith("openid-configuration"):
-                    return self.answer({"issuer": outer.url, "jwks_uri": outer.url + "/keys"})
-                return self.answer({"keys": [outer.jwk]})
+                    return self.respond({"issuer": outer.url, "jwks_uri": outer.url + "/keys"})
+                return self.respond({"keys": [outer.jwk]})
 
             def do_POST(self):
                 review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-                return self.answer({**review, "status": outer.review(review)})
+                return self.respond({**review, "status": outer.review(review)})
 
             def log_message(self, *args):
                 pass
@@ -183,7 +183,7 @@ class Test:
             timeout=60,
         )
 
-    def somebody_gets_a_kubeconfig_with_a_role(self):
+    def a_user_gets_a_kubeconfig_with_a_role(self):
         self.cluster.start()
         made = self.cluster.skiff_command(
             "user", "add", "jane", "--role", "view", "--namespace", "default", "--data-dir", str(self.cluster.data)
@@ -211,11 +211,11 @@ class Test:
         users = self.cluster.skiff_command("user", "ls", *data).stdout.split()
         check("oidc:bob" in users and "oidc" not in users, users)
 
-    def tokens_of_a_provider_count(self):
+    def oidc_tokens_authenticate(self):
         token = self.provider.token(sub="17", groups=["dev"])
-        shown = self.as_token(token, "auth", "whoami", "-o", "json")
-        user = json.loads(shown.stdout)["status"]["userInfo"]
-        check(user["username"] == "oidc:17" and "dev" in user["groups"], shown.stdout)
+        result = self.as_token(token, "auth", "whoami", "-o", "json")
+        user = json.loads(result.stdout)["status"]["userInfo"]
+        check(user["username"] == "oidc:17" and "dev" in user["groups"], result.stdout)
         for bad in (
             self.provider.token(sub="17", aud="other"),
             self.provider.token(sub="17", exp=1),
@@ -224,18 +224,18 @@ class Test:
         ):
             check(self.as_token(bad, "auth", "whoami").returncode != 0, "a bad token is refused")
 
-    def webhooks_are_asked(self):
+    def webhooks_are_called(self):
         check(self.as_token("opaque", "get", "nodes").returncode == 0, "olga may see nodes, says the webhook")
         refused = self.as_token("opaque", "get", "pods").stderr
         check("olga" in refused and "says the webhook" in refused, refused)
         for resource, answer in (("nodes", "yes"), ("pods", "no")):
-            told = self.cluster.kubectl("auth", "can-i", "list", resource, "--as", "olga", ok=False).stdout
-            check(answer in told, f"can-i list {resource}: {told}")
+            output = self.cluster.kubectl("auth", "can-i", "list", resource, "--as", "olga", ok=False).stdout
+            check(answer in output, f"can-i list {resource}: {output}")
         review = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": "opaque"}}
-        shown = json.loads(self.cluster.kubectl("create", "-o", "json", "-f", "-", stdin=json.dumps(review)).stdout)
-        check(shown["status"].get("user", {}).get("username") == "olga", json.dumps(shown))
+        result = json.loads(self.cluster.kubectl("create", "-o", "json", "-f", "-", stdin=json.dumps(review)).stdout)
+        check(result["status"].get("user", {}).get("username") == "olga", json.dumps(result))
 
-    def what_happened_is_noted(self):
+    def requests_are_audited(self):
         self.cluster.kubectl("create", "configmap", "noted")
         self.cluster.kubectl("get", "secrets", "-A")
 
@@ -260,13 +260,13 @@ class Test:
         check(forbidden and forbidden[0]["responseStatus"]["code"] == 403, "refusals are noted")
 
     def the_security_check_passes(self):
-        shown = self.cluster.skiff_command("check", "security", "--data-dir", str(self.cluster.data), ok=False)
+        result = self.cluster.skiff_command("check", "security", "--data-dir", str(self.cluster.data), ok=False)
         check(
-            shown.returncode == 0 and "FAIL" not in shown.stdout and "Secrets are encrypted" in shown.stdout,
-            shown.stdout + shown.stderr,
+            result.returncode == 0 and "FAIL" not in result.stdout and "Secrets are encrypted" in result.stdout,
+            result.stdout + result.stderr,
         )
 
-    def the_same_by_files(self):
+    def configuration_files_work(self):
         self.cluster.stop()
         rules = self.cluster.data / "authentication.yaml"
         rules.write_text(
@@ -306,8 +306,8 @@ class Test:
         ]
         self.audit = self.cluster.data / "second.log"
         self.cluster.start()
-        shown = self.as_token(self.provider.token(sub="17"), "auth", "whoami").stdout
-        check("cel:17" in shown, shown)
+        result = self.as_token(self.provider.token(sub="17"), "auth", "whoami").stdout
+        check("cel:17" in result, result)
         check(self.as_token(self.provider.token(sub="10"), "auth", "whoami").returncode != 0, "a rule refuses him")
         self.cluster.kubectl("create", "configmap", "whole", "--from-literal=a=b")
         wait_for(
@@ -326,12 +326,12 @@ def main():
     return harness.run_steps(
         "access",
         [
-            test.somebody_gets_a_kubeconfig_with_a_role,
-            test.tokens_of_a_provider_count,
-            test.webhooks_are_asked,
-            test.what_happened_is_noted,
+            test.a_user_gets_a_kubeconfig_with_a_role,
+            test.oidc_tokens_authenticate,
+            test.webhooks_are_called,
+            test.requests_are_audited,
             test.the_security_check_passes,
-            test.the_same_by_files,
+            test.configuration_files_work,
         ],
         test.cluster,
     )

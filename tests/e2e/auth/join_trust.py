@@ -47,7 +47,7 @@ class Relay:
         )
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.tls.load_cert_chain(pem)
-        self.relaying, self.status, self.answer = True, 200, {}
+        self.relaying, self.status, self.response = True, 200, {}
         self.history = []  # "connection" and "answer"
         self.listener = socket.create_server(("10.77.0.254", 6443))
         threading.Thread(target=self.accept, daemon=True).start()
@@ -61,7 +61,7 @@ class Relay:
         with client, contextlib.suppress(OSError):
             if self.relaying and b"kubernetes" in client.recv(4096, socket.MSG_PEEK):  # the name to verify
                 return self.relay(client)
-            body = json.dumps(self.answer).encode()
+            body = json.dumps(self.response).encode()
             with self.tls.wrap_socket(client, server_side=True) as tls:
                 tls.recv(4096)
                 self.history.append("answer")
@@ -90,7 +90,7 @@ def forge_settings_and_time():
     later = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=40)
     real = public()
     relay.status = 200
-    relay.answer = {
+    relay.response = {
         **real,
         "time": later.strftime("%Y-%m-%dT%H:%M:%SZ"),
         "settings": {**real["settings"], "cluster-dns": "10.77.0.254"},
@@ -150,7 +150,7 @@ def the_health_check_does_not_adopt_a_forged_time():
 
 def a_forged_refusal_does_not_stop_an_agent():
     (agent.data / "pki/kubelet.crt").write_text("")  # so that it asks for a server first
-    relay.status, relay.answer = 403, {
+    relay.status, relay.response = 403, {
         "kind": "Status",
         "code": 403,
         "reason": "Forbidden",

@@ -49,8 +49,8 @@ def start():
     wait_for(
         "the Gateway API",
         lambda: all(
-            cluster.kubectl("get", *words, ok=False).returncode == 0
-            for words in (["gatewayclass", "skiff"], ["gateways"], ["referencegrants"])
+            cluster.kubectl("get", *args, ok=False).returncode == 0
+            for args in (["gatewayclass", "skiff"], ["gateways"], ["referencegrants"])
         ),
     )
 

@@ -156,8 +156,8 @@ def earlier_objects_are_not_readable():
 
 def ordinary_reads_work():
     grant("shop", "reader", "secrets")
-    said = run_as("reader", "get", "--raw", f"{SECRETS}?watch=1&timeoutSeconds=1&resourceVersion={seen['new']}")
-    check('"type":"ADDED"' in said and '"name":"own"' in said, said)
+    output = run_as("reader", "get", "--raw", f"{SECRETS}?watch=1&timeoutSeconds=1&resourceVersion={seen['new']}")
+    check('"type":"ADDED"' in output and '"name":"own"' in output, output)
     check(
         '"own"' in run_as("tenant", "get", "--raw", "/skiff/v1/history?namespace=shop&resource=secrets"),
         "no history of its own",
@@ -172,14 +172,14 @@ def the_same_holds_after_a_restart():
         f"resourceVersion={seen['old']}&resourceVersionMatch=Exact",
         f"watch=1&timeoutSeconds=1&resourceVersion={seen['before']}",
     ):
-        said = run_as("tenant", "get", "--raw", f"{SECRETS}?{query}")
-        check("Expired" in said and not has_canary(said), said)
+        output = run_as("tenant", "get", "--raw", f"{SECRETS}?{query}")
+        check("Expired" in output and not has_canary(output), output)
 
 
 def earlier_volumes_are_not_readable():
     restore = {"skiff.io/restore-from-volume": seen["data"]}
-    said = run_as("tenant", "create", "-f", "-", document=claim("direct", restore))
-    check("Forbidden" in said and "persistentvolumes/history" in said, said)
+    output = run_as("tenant", "create", "-f", "-", document=claim("direct", restore))
+    check("Forbidden" in output and "persistentvolumes/history" in output, output)
     run_as("tenant", "create", "-f", "-", document=claim("later"))
     for flags in [], ["--subresource=status"]:
         run_as(
@@ -212,8 +212,8 @@ def earlier_volumes_are_not_readable():
         },
         claim("kept", volumeName=seen["kept"]),
     ):
-        said = run_as("tenant", "create", "-f", "-", document=document)
-        check(said.endswith("created\n"), said)
+        output = run_as("tenant", "create", "-f", "-", document=document)
+        check(output.endswith("created\n"), output)
 
     def warned():
         return {
@@ -241,8 +241,8 @@ def earlier_volumes_are_not_readable():
         cluster.json("-n", "shop", "get", "pvc", "kept")["status"]["phase"] == "Pending",
         "the tenant got the retained volume",
     )
-    said = run_as("tenant", "-n", "shop", "label", "pvc", "restored", "a=b")
-    check("labeled" in said, said)
+    output = run_as("tenant", "-n", "shop", "label", "pvc", "restored", "a=b")
+    check("labeled" in output, output)
 
 
 def chart(namespace, name, kind="HelmChart"):
@@ -299,7 +299,7 @@ def writing_a_helm_chart_needs_the_permissions_of_its_job():
     grant("shop", "packager", "helmcharts", "helmchartconfigs")
     grant("kube-system", "packager", "helmcharts", "helmchartconfigs", "jobs")
     for namespace, existing in ("shop", "given"), ("kube-system", "system"):
-        for said in (
+        for output in (
             run_as("packager", "create", "-f", "-", document=chart(namespace, "new")),
             run_as("packager", "create", "-f", "-", document=chart(namespace, existing, "HelmChartConfig")),
             run_as(
@@ -314,7 +314,7 @@ def writing_a_helm_chart_needs_the_permissions_of_its_job():
                 '{"spec": {"jobImage": "x"}}',
             ),
         ):
-            check("Forbidden" in said and "a HelmChart " in said, said)
+            check("Forbidden" in output and "a HelmChart " in output, output)
 
 
 raise SystemExit(

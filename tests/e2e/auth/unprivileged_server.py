@@ -71,14 +71,14 @@ def an_agent_runs_a_deployment():
 
 
 def snapshots_and_restarts_work():
-    check(a.ask("POST", "/skiff/v1/snapshots", timeout=60)[0] == 200, "no snapshot")
+    check(a.request("POST", "/skiff/v1/snapshots", timeout=60)[0] == 200, "no snapshot")
     a.stop()
     a.start(seconds=60)
     a.kubectl("get", "deployment", "web")
     denied = [
         line
         for line in a.tail(1000).splitlines()
-        if any(words in line for words in ("not permitted", "Permission denied", "as root"))
+        if any(text in line for text in ("not permitted", "Permission denied", "as root"))
     ]
     check(not denied, "\n".join(denied))
 

@@ -50,7 +50,7 @@ DEPLOYMENT = {
         },
     },
 }
-# For each pod 10 MiB, and down without waiting whether they are needed again.
+# A target of 10 MiB per pod, and no stabilization window for scaling down.
 RULES = {
     "spec": {
         "metrics": [
@@ -89,15 +89,15 @@ def scales_up_under_load():
     wait_for("the event", lambda: "SuccessfulRescale" in cluster.kubectl("get", "events").stdout)
 
 
-def down_without_it():
+def scales_down_without_load():
     (LOAD / "on").unlink()
     wait_for("one replica", lambda: replicas() == 1, 60, 0.5)
 
-    def shown():
+    def is_listed():
         line = cluster.kubectl("get", "hpa", "web", "--no-headers").stdout
         return "Deployment/web" in line and "/10Mi" in line
 
-    wait_for("what it measures", shown)
+    wait_for("what it measures", is_listed)
     conditions = {c["type"]: c["status"] for c in cluster.json("get", "hpa", "web")["status"]["conditions"]}
     check(conditions.get("AbleToScale") == "True" and "ScalingLimited" in conditions, str(conditions))
 
@@ -122,8 +122,8 @@ spec:
         status = cluster.json("get", "hpa", "queue").get("status", {})
         return {c["type"]: c["reason"] for c in status.get("conditions", [])}
 
-    # Two autoscalers for the same pods: neither goes on.
-    wait_for("the quarrel", lambda: conditions().get("ScalingActive") == "AmbiguousSelector")
+    # Two autoscalers that select the same pods both stop scaling.
+    wait_for("the selector conflict", lambda: conditions().get("ScalingActive") == "AmbiguousSelector")
     cluster.kubectl("delete", "hpa", "web")
     wait_for("the metric's absence", lambda: conditions().get("ScalingActive") == "FailedGetExternalMetric")
 
@@ -137,7 +137,13 @@ def the_server_stops_cleanly():
 sys.exit(
     harness.run_steps(
         "autoscale",
-        [start_server, scales_up_under_load, down_without_it, reports_unavailable_metrics, the_server_stops_cleanly],
+        [
+            start_server,
+            scales_up_under_load,
+            scales_down_without_load,
+            reports_unavailable_metrics,
+            the_server_stops_cleanly,
+        ],
         cluster,
     )
 )

@@ -23,25 +23,25 @@ load = {"hits": 30, "visits": 40, "messages": 50}
 class Adapter(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         path = self.path.split("?")[0].replace("%2A", "*").split("/")[2:]
-        asked = "/".join(path[4:])
-        answer = None
+        metric = "/".join(path[4:])
+        response = None
         if len(path) == 2:
-            answer = {"kind": "APIResourceList", "groupVersion": "/".join(path), "resources": []}
-        elif asked == "pods/*/hits":
+            response = {"kind": "APIResourceList", "groupVersion": "/".join(path), "resources": []}
+        elif metric == "pods/*/hits":
             pods = cluster.json("get", "pods", "-l", "app=pods")["items"]
-            answer = {
+            response = {
                 "items": [
                     {"describedObject": {"name": p["metadata"]["name"]}, "value": str(load["hits"] // len(pods))}
                     for p in pods
                 ]
             }
-        elif asked in ("ingresses.networking.k8s.io/entry/visits", "messages"):
-            answer = {"items": [{"value": str(load[path[-1]])}]}
-        self.send_response(200 if answer else 404)
+        elif metric in ("ingresses.networking.k8s.io/entry/visits", "messages"):
+            response = {"items": [{"value": str(load[path[-1]])}]}
+        self.send_response(200 if response else 404)
         self.send_header("Content-Type", "application/json")
-        self.send_header("Content-Length", str(len(json.dumps(answer))))
+        self.send_header("Content-Length", str(len(json.dumps(response))))
         self.end_headers()
-        self.wfile.write(json.dumps(answer).encode())
+        self.wfile.write(json.dumps(response).encode())
 
     def log_message(self, *args):
         pass

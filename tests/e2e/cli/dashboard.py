@@ -185,15 +185,15 @@ class Open:
             text += line
         self.link, self.host, self.port, self.key = found.group(0), found.group(1), int(found.group(2)), found.group(3)
 
-    def ask(self, path, method="GET", body=None, **headers):
+    def request(self, path, method="GET", body=None, **headers):
         """Status and text; headers with underscores for dashes."""
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=10)
         fields = {name.replace("_", "-"): value for name, value in headers.items()}
         connection.request(method, path, body=body, headers=fields)
-        answer = connection.getresponse()
-        text = answer.read()
+        response = connection.getresponse()
+        text = response.read()
         connection.close()
-        return answer.status, answer.headers, text
+        return response.status, response.headers, text
 
     def end(self):
         self.process.terminate()
@@ -201,57 +201,63 @@ class Open:
 
 
 def hostile(cluster, page):
-    """What must not get in, without a browser's good manners."""
+    """Sends requests that must be rejected, and that a browser would not send."""
     nodes = "/api/v1/nodes"
-    check(page.ask(nodes)[0] == 401, "no token")
-    check(page.ask(nodes, Authorization="Bearer " + page.key)[0] == 401, "the link's key is no token")
-    status, headers, _ = page.ask("/")
+    check(page.request(nodes)[0] == 401, "no token")
+    check(page.request(nodes, Authorization="Bearer " + page.key)[0] == 401, "the link's key is no token")
+    status, headers, _ = page.request("/")
     check(status == 200 and "default-src 'none'" in headers["Content-Security-Policy"], str(headers))
     check("Set-Cookie" not in headers, "a cookie")
-    check(page.ask("/", Host=f"harbor.example:{page.port}")[0] == 403, "a name that somebody points at this machine")
+    check(
+        page.request("/", Host=f"harbor.example:{page.port}")[0] == 403, "a name that somebody points at this machine"
+    )
 
     key = json.dumps({"key": page.key})
-    foreign = page.ask("/page/session", "POST", key, Origin="http://127.0.0.1:30080")[0]
+    foreign = page.request("/page/session", "POST", key, Origin="http://127.0.0.1:30080")[0]
     check(foreign == 403, "a pod's page on a node port may not begin a session")
-    status, _, text = page.ask("/page/session", "POST", key)
+    status, _, text = page.request("/page/session", "POST", key)
     check(status == 200, text)
     token = "Bearer " + json.loads(text)["token"]
-    check(page.ask("/page/session", "POST", key)[0] == 401, "a link works twice")
-    check(page.ask("/page/session", "POST", "{")[0] == 400, "no document")
+    check(page.request("/page/session", "POST", key)[0] == 401, "a link works twice")
+    check(page.request("/page/session", "POST", "{")[0] == 400, "no document")
 
-    check(page.ask(nodes, Authorization=token)[0] == 200, "the token")
+    check(page.request(nodes, Authorization=token)[0] == 200, "the token")
     check(
-        page.ask(nodes, Authorization=token, Origin="http://127.0.0.1:30080")[0] == 403, "another origin with the token"
+        page.request(nodes, Authorization=token, Origin="http://127.0.0.1:30080")[0] == 403,
+        "another origin with the token",
     )
-    check(page.ask(nodes, Authorization=token, Sec_Fetch_Site="cross-site")[0] == 403, "another site")
+    check(page.request(nodes, Authorization=token, Sec_Fetch_Site="cross-site")[0] == 403, "another site")
     for path in (
         "/api/v1/namespaces/shop/services/web:80/proxy/",
         "/api/v1/namespaces/shop/services/web:80/%70roxy/",
         "/api/v1/nodes/x/proxy/metrics",
     ):
-        check(page.ask(path, Authorization=token)[0] == 403, "a pod's page below the page's own address: " + path)
+        check(page.request(path, Authorization=token)[0] == 403, "a pod's page below the page's own address: " + path)
     for path in ("/nothing", "/page/nothing"):
-        check(page.ask(path, Authorization=token)[0] in (400, 404), path)
+        check(page.request(path, Authorization=token)[0] in (400, 404), path)
     # The headers prevent a browser from rendering any response as a page.
-    _, headers, _ = page.ask(nodes, Authorization=token)
+    _, headers, _ = page.request(nodes, Authorization=token)
     check(
         headers["X-Content-Type-Options"] == "nosniff" and "sandbox" in headers["Content-Security-Policy"], str(headers)
     )
 
     def call(name, /, **params):
-        status, _, text = page.ask("/page/" + name, "POST", json.dumps(params), Authorization=token)
+        status, _, text = page.request("/page/" + name, "POST", json.dumps(params), Authorization=token)
         return status, json.loads(text)
 
     web = {"namespace": "shop", "name": "web", "service": True, "port": 80}
-    check(page.ask("/page/forward", "POST", json.dumps(web))[0] == 401, "a forward without a token")
+    check(page.request("/page/forward", "POST", json.dumps(web))[0] == 401, "a forward without a token")
     for wrong, status in (({"port": 70000}, 400), ({"name": ""}, 400), ({"name": "absent"}, 404)):
         check(call("forward", **web | wrong)[0] == status, str(wrong))
     address = call("forward", **web)[1][0]["address"]
     check(not address.startswith("127.0.0."), f"a workload shares its host with the dashboard: {address}")
     for user, allowed in ((0, True), (12345, False)):
-        said = subprocess.run(["curl", "-s", "-m", "10", address], capture_output=True, text=True, user=user).stdout
-        check(said.startswith("web-") == allowed, f"user {user} got {said!r} from the forward")
-    check(page.ask(nodes, Authorization=token, Origin="http://" + address)[0] == 403, "a forwarded page with the token")
+        output = subprocess.run(["curl", "-s", "-m", "10", address], capture_output=True, text=True, user=user).stdout
+        check(output.startswith("web-") == allowed, f"user {user} got {output!r} from the forward")
+    check(
+        page.request(nodes, Authorization=token, Origin="http://" + address)[0] == 403,
+        "a forwarded page with the token",
+    )
     host, port = address.split(":")
     with socket.create_connection((host, int(port)), timeout=10) as idle:
         idle.sendall(b"GET / HTTP/1.1\r\nHost: web\r\n\r\n")
@@ -343,11 +349,11 @@ def flows(cluster, page):
 
 
 def restricted_user(cluster):
-    made = cluster.skiff_command(
+    done = cluster.skiff_command(
         "user", "add", "jane", "--role", "view", "--namespace", "shop", "--data-dir", str(cluster.data)
     )
     kubeconfig = cluster.data / "jane"
-    kubeconfig.write_text(made.stdout)
+    kubeconfig.write_text(done.stdout)
     page = Open(cluster, "--kubeconfig", str(kubeconfig))
     try:
         browse(page.link, "reader")
@@ -400,8 +406,8 @@ def install_chart(cluster):
 def local_clusters():
     user = LocalCluster()
     try:
-        for words in ("up idle", "stop idle", "up one", "up two --nodes 2"):
-            user.up(*words.split())
+        for args in ("up idle", "stop idle", "up one", "up two --nodes 2"):
+            user.up(*args.split())
         with socket.create_server(("127.0.0.1", 31000)):
             user.kubectl("create", "deployment", "web", "--image=skiff/demo")
             user.kubectl("create", "service", "nodeport", "web", "--tcp=80:8080", "--node-port=31000")
@@ -432,8 +438,8 @@ def main():
             cluster.kubectl("-n", "details", "create", "configmap", name)
         for name in "first", "second", "third":
             cluster.kubectl("-n", "details", "create", "deployment", name, "--image=skiff/demo", "--replicas=0")
-        for words in ("create namespace gone", "create configmap kept -n gone", "delete namespace gone"):
-            cluster.kubectl(*words.split())
+        for args in ("create namespace gone", "create configmap kept -n gone", "delete namespace gone"):
+            cluster.kubectl(*args.split())
         install_chart(cluster)
         for part in (hostile, flows, undo_finds_later_crds):
             page = Open(cluster)

@@ -79,8 +79,8 @@ def every_broken_workload_is_named():
 def the_advised_log_commands_show_the_cause():
     def advised_output(name):
         advice = next((a for w, a in warnings().items() if name in w), "")
-        words = advice.split()[1:] + ["--kubeconfig", str(cluster.kubeconfig)]
-        return cluster.skiff_command(*words, ok=False).stdout if advice.startswith("skiff kubectl logs") else ""
+        args = advice.split()[1:] + ["--kubeconfig", str(cluster.kubeconfig)]
+        return cluster.skiff_command(*args, ok=False).stdout if advice.startswith("skiff kubectl logs") else ""
 
     wait_for("the crashed container's log", lambda: "bad flag" in advised_output("default/crash"), pause=0.5)
     wait_for("the init container's log", lambda: "no database" in advised_output("default/init"), pause=0.5)

@@ -14,43 +14,43 @@ harness.enter_namespace()
 
 
 class Users:
-    """Everybody who types in this test."""
+    """All shell sessions of this test."""
 
     def __init__(self):
         self.all = []
 
-    def add(self, person):
-        self.all.append(person)
-        return person
+    def add(self, user):
+        self.all.append(user)
+        return user
 
     def tail(self, lines=40):
-        return "\n".join(f"--- {person.home}\n{person.tail(lines)}" for person in self.all[-3:])
+        return "\n".join(f"--- {user.home}\n{user.tail(lines)}" for user in self.all[-3:])
 
     def remove(self):
-        for person in self.all:
-            person.remove()
+        for user in self.all:
+            user.remove()
 
 
-people = Users()
+users = Users()
 
 
 def flags_are_current():
-    made = subprocess.run(
+    done = subprocess.run(
         [sys.executable, str(harness.ROOT / "docs/reference/make.py"), SKIFF], capture_output=True, text=True
     )
-    check(made.returncode == 0, made.stderr)
+    check(done.returncode == 0, done.stderr)
     check(
-        made.stdout == (harness.ROOT / "docs/reference/flags.md").read_text(),
+        done.stdout == (harness.ROOT / "docs/reference/flags.md").read_text(),
         "docs/reference/flags.md is old: ./dev docs",
     )
 
 
 def the_first_minute(uid=0):
-    person = people.add(ShellUser(uid))
+    user = users.add(ShellUser(uid))
     for block in blocks("README.md", "newcomer"):
-        person.types(block)
-    check("No clusters" in person.types("skiff ls"), "a cluster is left")
-    return person
+        user.shell(block)
+    check("No clusters" in user.shell("skiff ls"), "a cluster is left")
+    return user
 
 
 def the_first_minute_without_root():
@@ -62,50 +62,50 @@ def the_first_minute_without_root():
 
 
 def local_cluster_guide():
-    person = people.all[0]
+    user = users.all[0]
     for block in blocks("docs/quick-starts.md", "laptop"):
-        person.types(block)
-    person.types(
+        user.shell(block)
+    user.shell(
         "skiff up two; echo '{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}' > what-you-want-to-try.yaml"
     )
     for guide in ("dashboard", "local-clusters", "simulated-nodes", "save-and-clone"):
         for block in blocks(f"docs/guides/{guide}.md", "developer"):
-            person.types(block.replace("--sim-nodes 1000", "--sim-nodes 20"))  # 1000 take a minute of a busy machine
-    # A person calls for what she needs; a runner has a machine of its own.
-    person.types("skiff down --all")
+            user.shell(block.replace("--sim-nodes 1000", "--sim-nodes 20"))  # 1000 take a minute of a busy machine
+    # A CI runner starts without clusters.
+    user.shell("skiff down --all")
     for document in ("docs/quick-starts.md", "docs/guides/ci.md"):
         for block in blocks(document, "ci"):
-            person.types(block)
-    person.types("skiff down")
+            user.shell(block)
+    user.shell("skiff down")
 
 
 def box():
-    machine = people.add(Machine("box", 9))
+    machine = users.add(Machine("box", 9))
     without_kubectl = "kubectl() { echo kubectl is not installed >&2; return 127; }\n"
-    shown = "".join(machine.types(without_kubectl + block) for block in blocks("docs/quick-starts.md", "box"))
-    check(" Ready " in shown and "1 node, 1 ready" in shown, shown)
-    wait_for("the file to be applied", lambda: "web.yaml" in machine.types("skiff status"))
-    machine.types("kubectl rollout status deployment/web --timeout=30s")
-    machine.types("skiff uninstall; export -n KUBECONFIG")
+    output = "".join(machine.shell(without_kubectl + block) for block in blocks("docs/quick-starts.md", "box"))
+    check(" Ready " in output and "1 node, 1 ready" in output, output)
+    wait_for("the file to be applied", lambda: "web.yaml" in machine.shell("skiff status"))
+    machine.shell("kubectl rollout status deployment/web --timeout=30s")
+    machine.shell("skiff uninstall; export -n KUBECONFIG")
 
 
 def air_gap():
-    machine = people.all[-1]
-    machine.types("docker save shop:1.0 > shop.tar")
+    machine = users.all[-1]
+    machine.shell("docker save shop:1.0 > shop.tar")
     for block in blocks("docs/quick-starts.md", "gap"):
-        machine.types(block)
-    machine.types("skiff uninstall; export -n KUBECONFIG")
+        machine.shell(block)
+    machine.shell("skiff uninstall; export -n KUBECONFIG")
 
 
 def operators_day():
     """One server, its configuration changed as the documents on operating it say, and a node that joins."""
-    machine = people.all[-1]
-    machine.types(
+    machine = users.all[-1]
+    machine.shell(
         """skiff server --node-name box
         export KUBECONFIG=/var/lib/skiff/kubeconfig
         kubectl create namespace shop"""
     )
-    said = {}
+    output = {}
     for document in (
         "manifests-and-helm",
         "monitoring-and-logging",
@@ -120,37 +120,37 @@ def operators_day():
         "admission-control",
     ):
         for block in blocks(f"docs/guides/{document}.md", "operator"):
-            said[document] = machine.types(block.replace("ADDRESS", machine.ip))
-    check("web.yaml" in machine.types("skiff status"), "the manifest was not applied")
-    check("home.snapshot.age" not in said["admission-control"], said["admission-control"])
-    joining = people.add(Machine("agent", 8))
+            output[document] = machine.shell(block.replace("ADDRESS", machine.ip))
+    check("web.yaml" in machine.shell("skiff status"), "the manifest was not applied")
+    check("home.snapshot.age" not in output["admission-control"], output["admission-control"])
+    joining = users.add(Machine("agent", 8))
     for block in blocks("docs/guides/agent-nodes.md", "agent"):
-        joining.types(block.replace("SERVER", machine.ip).replace("TOKEN", token_in(said["agent-nodes"])))
-    wait_for("the node", lambda: " Ready" in machine.types("kubectl get node agent --no-headers || true"))
-    keys_from_elsewhere(machine)
+        joining.shell(block.replace("SERVER", machine.ip).replace("TOKEN", token_in(output["agent-nodes"])))
+    wait_for("the node", lambda: " Ready" in machine.shell("kubectl get node agent --no-headers || true"))
+    external_encryption_keys(machine)
     check(
-        "manually started" in machine.types("skiff uninstall 2>&1 || true"),
+        "manually started" in machine.shell("skiff uninstall 2>&1 || true"),
         "the data of a server that runs were removed",
     )
-    machine.types("systemctl stop skiff; skiff uninstall")
+    machine.shell("systemctl stop skiff; skiff uninstall")
     wait_for("the end of the last shim", lambda: not machine.shims())
 
 
-def keys_from_elsewhere(machine):
-    machine.types(
+def external_encryption_keys(machine):
+    machine.shell(
         """mkdir /media/token; cp /var/lib/skiff/pki/encryption.keys /media/token/keys
         printf '#!/bin/sh\\ncat /media/token/keys\\n' > bin/my-vault; chmod +x bin/my-vault
         export PATH=$PATH:$HOME/bin"""
     )
     for block in blocks("docs/guides/secrets-encryption.md", "vault"):
-        machine.types(block)
+        machine.shell(block)
 
 
-def two_families():
-    machine = people.add(Machine("dual", 7))
+def dual_stack():
+    machine = users.add(Machine("dual", 7))
     for block in blocks("docs/guides/networking.md", "dual"):
-        machine.types(block)
-    ranges = machine.types(
+        machine.shell(block)
+    ranges = machine.shell(
         "skiff kubectl --kubeconfig /var/lib/skiff/kubeconfig get svc kubernetes -o yaml; skiff status"
     )
     check("10.43.0.1" in ranges, ranges)
@@ -160,9 +160,9 @@ def two_families():
 STEP = re.compile(r"^( *)(?:- )?run: (?:\|\n((?:\1  .*\n)+)|(.*)\n)|^  - (.*)\n", re.M)
 
 
-def jobs_of_others():
-    machine = people.add(Machine("runner", 6))
-    machine.types(
+def ci_jobs():
+    machine = users.add(Machine("runner", 6))
+    machine.shell(
         """mkdir -p pack/skiff-1 deploy; mv bin/skiff pack/skiff-1; cp configs/examples/web.yaml deploy
         tar czf skiff.tar.gz -C pack ./skiff-1    # as packaging/make.py has it
         export SKIFF_URL=file://$HOME/skiff.tar.gz GITHUB_ENV=$HOME/env; touch env"""
@@ -172,8 +172,8 @@ def jobs_of_others():
     check(len(jobs) == 2, "a job for GitHub and one for GitLab")
     for job in jobs:
         for _, block, line, item in STEP.findall(job):
-            machine.types("export $(cat env)\n" + (block or line or item))
-        machine.types("skiff down; rm /usr/local/bin/skiff; : > env; export -n KUBECONFIG")
+            machine.shell("export $(cat env)\n" + (block or line or item))
+        machine.shell("skiff down; rm /usr/local/bin/skiff; : > env; export -n KUBECONFIG")
 
 
 def token_in(text):
@@ -181,17 +181,17 @@ def token_in(text):
 
 
 def three_servers():
-    machines = {name: people.add(Machine(name, number)) for number, name in enumerate(("one", "two", "three"), 1)}
+    machines = {name: users.add(Machine(name, number)) for number, name in enumerate(("one", "two", "three"), 1)}
     token = ""
     for name, machine in machines.items():
         for block in blocks("docs/quick-starts.md", name):
-            said = machine.types(block.replace("FIRST", machines["one"].ip).replace("TOKEN", token))
+            output = machine.shell(block.replace("FIRST", machines["one"].ip).replace("TOKEN", token))
         if name == "one":
-            token = token_in(said)
-    check(all(f"{name} " in said for name in machines), said)
+            token = token_in(output)
+    check(all(f"{name} " in output for name in machines), output)
 
 
-def everything_was_typed():
+def every_marked_block_was_run():
     check(not left_out(), f"marked for somebody who is not in this test: {left_out()}")
 
 
@@ -204,9 +204,9 @@ STEPS = [
     box,
     air_gap,
     operators_day,
-    two_families,
-    jobs_of_others,
+    dual_stack,
+    ci_jobs,
     three_servers,
-    everything_was_typed,
+    every_marked_block_was_run,
 ]
-sys.exit(harness.run_steps("documents", STEPS, people))
+sys.exit(harness.run_steps("documents", STEPS, users))

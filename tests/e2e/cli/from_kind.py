@@ -90,10 +90,10 @@ def habits_are_translated():
         check(translated(line) == (commands, notes), f"{line}: {translated(line)}")
     rootless = LocalCluster(12352)
     try:
-        said = rootless.run(rootless.skiff, *"k3d cluster create -p 80:80 -p 8443:443".split(), ok=False).stderr
+        output = rootless.run(rootless.skiff, *"k3d cluster create -p 80:80 -p 8443:443".split(), ok=False).stderr
     finally:
         rootless.remove()
-    check("skiff up --publish=8443:443\nnote: port 80:80" in said, f"a user cannot listen on port 80: {said}")
+    check("skiff up --publish=8443:443\nnote: port 80:80" in output, f"a user cannot listen on port 80: {output}")
     check("No clusters" in user.up("ls"), "a translation has created a cluster")
 
 

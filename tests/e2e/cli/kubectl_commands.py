@@ -137,19 +137,19 @@ class Kubectl:
         )
         self.used = set()
 
-    def words(self, line):
+    def parse(self, line):
         for name, value in (("$NODE", self.node), ("$DIR", str(self.dir)), ("$RELEASE", self.release)):
             line = line.replace(name, value)
         return shlex.split(line)
 
-    def command(self, words):
-        self.used |= {words[0], " ".join(words[:2])}
-        at = words.index("--") if "--" in words else len(words)
-        return [self.binary, *words[:at], "-n", self.namespace, *words[at:]]
+    def command(self, args):
+        self.used |= {args[0], " ".join(args[:2])}
+        at = args.index("--") if "--" in args else len(args)
+        return [self.binary, *args[:at], "-n", self.namespace, *args[at:]]
 
-    def run(self, words):
+    def run(self, args):
         done = subprocess.run(
-            self.command(words), capture_output=True, text=True, env=self.env, timeout=120, input="said by hand\n"
+            self.command(args), capture_output=True, text=True, env=self.env, timeout=120, input="said by hand\n"
         )
         return done.returncode, done.stdout + done.stderr
 
@@ -200,20 +200,20 @@ spec: {{signerName: kubernetes.io/kube-apiserver-client, usages: [client auth], 
         for line in COMMANDS.strip().splitlines():
             command, wanted = line.split(" => ")
             if command.startswith("top "):  # usage is measured on demand
-                wait_for("usage", lambda command=command: self.run(self.words(command))[0] == 0, 60, 1)
+                wait_for("usage", lambda command=command: self.run(self.parse(command))[0] == 0, 60, 1)
             if command.startswith(("logs box", "events ")):  # both are written asynchronously
-                wait_for(command, lambda: re.search(wanted, self.run(self.words(command))[1]))
-            code, said = self.run(self.words(command))
+                wait_for(command, lambda: re.search(wanted, self.run(self.parse(command))[1]))
+            code, output = self.run(self.parse(command))
             may_fail = command.startswith(("diff ", "get pods --watch"))
-            if (code != 0 and not may_fail) or not re.search(wanted.replace("$NODE", self.node), said):
-                wrong.append(f"{command}: exit code {code}, not {wanted!r}: {said[-1000:]}")
+            if (code != 0 and not may_fail) or not re.search(wanted.replace("$NODE", self.node), output):
+                wrong.append(f"{command}: exit code {code}, not {wanted!r}: {output[-1000:]}")
             if command.startswith("debug box"):
                 self.streams()
         check(not wrong, "\n".join(wrong))
         check((self.dir / "back").read_text() == FILES["map.yaml"], "cp brought back something else")
 
     def streams(self):
-        """What goes on until it is told to end."""
+        """Runs the commands that do not exit by themselves."""
         attached = self.started("attach", "box")
         self.first_line(attached, "tick")
         proxy = self.started("proxy", "--port=0")
@@ -223,8 +223,8 @@ spec: {{signerName: kubernetes.io/kube-apiserver-client, usages: [client auth], 
             or '"kind":"NamespaceList"' in get(port, "/api/v1/namespaces"),
             "proxy",
         )
-        code, said = self.run(["exec", "box", "--", "sh", "-c", "httpd -p 8000 -h /www"])
-        check(code == 0, said)
+        code, output = self.run(["exec", "box", "--", "sh", "-c", "httpd -p 8000 -h /www"])
+        check(code == 0, output)
         forward = self.started("port-forward", "pod/box", ":8000")
         port = int(re.search(r":(\d+) ->", self.first_line(forward, "Forwarding from 127.0.0.1"))[1])
         check("busybox says hello" in get(port, "/index.html"), "port-forward brings another page")
@@ -232,9 +232,9 @@ spec: {{signerName: kubernetes.io/kube-apiserver-client, usages: [client auth], 
             process.kill()
             process.wait()
 
-    def started(self, *words):
+    def started(self, *args):
         return subprocess.Popen(
-            self.command(list(words)),
+            self.command(list(args)),
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             stdin=subprocess.DEVNULL,
@@ -254,9 +254,9 @@ spec: {{signerName: kubernetes.io/kube-apiserver-client, usages: [client auth], 
         return line.strip()
 
     def none_is_left_out(self):
-        def listed(*words):
-            shown = subprocess.run([self.binary, *words, "--help"], capture_output=True, text=True).stdout
-            return re.findall(r"^  ([a-z][a-z-]+)  ", shown, re.M)
+        def listed(*args):
+            output = subprocess.run([self.binary, *args, "--help"], capture_output=True, text=True).stdout
+            return re.findall(r"^  ([a-z][a-z-]+)  ", output, re.M)
 
         missing = [verb for verb in listed() if verb not in self.used | LOCAL]
         for verb in ("create", "set", "rollout", "apply", "auth", "certificate", "top", "cluster-info"):

@@ -158,9 +158,9 @@ UNBOUNDED_TEMPLATES = [
 
 
 def run(program, line, stdin=""):
-    words = shlex.split(line) if isinstance(line, str) else line
+    args = shlex.split(line) if isinstance(line, str) else line
     return subprocess.run(
-        program + words, capture_output=True, text=True, env=ENV, cwd=cluster.data, input=stdin, timeout=60
+        program + args, capture_output=True, text=True, env=ENV, cwd=cluster.data, input=stdin, timeout=60
     )
 
 
@@ -446,10 +446,10 @@ def proxy_filters_and_streams():
                     f"{name}: {path}",
                 )
             watch = request(port, f"{maps}?watch=1&fieldSelector=metadata.name={name}")
-            made = request(
+            created = request(
                 port, maps, "POST", json.dumps({"metadata": {"name": name}}), Content_Type="application/json"
             )
-            check(made.status == 201 and json.loads(watch.readline())["type"] == "ADDED", f"{name}: no event")
+            check(created.status == 201 and json.loads(watch.readline())["type"] == "ADDED", f"{name}: no event")
             if program is SKIFF:  # kubectl does not check the origin
                 for origin, status in (
                     ("http://evil.example", 403),

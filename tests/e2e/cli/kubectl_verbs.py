@@ -230,12 +230,12 @@ def normal(text, namespace):
 
 
 def run(program, namespace, line, data):
-    words = [word.replace("range_", "range ") for word in line.split()]
+    args = [word.replace("range_", "range ") for word in line.split()]
     env = dict(os.environ, KUBECONFIG=str(cluster.kubeconfig), TERM="dumb")
-    split = words.index("--") if "--" in words else len(words)
-    words[split:split] = ["-n", namespace]
+    split = args.index("--") if "--" in args else len(args)
+    args[split:split] = ["-n", namespace]
     done = subprocess.run(
-        program + words, capture_output=True, text=True, errors="replace", env=env, input=data, timeout=60
+        program + args, capture_output=True, text=True, errors="replace", env=env, input=data, timeout=60
     )
     return done.returncode, normal(done.stdout, namespace), normal(done.stderr, namespace)
 
@@ -279,13 +279,13 @@ def output_matches_kubectl():
 
 
 def a_short_command_is_no_failure():
-    code, said, complaint = run(
+    code, output, stderr = run(
         [cluster.skiff, "kubectl"],
         "ours00",
         "run short --image=skiff/demo --restart=Never --rm -i --command -- /skiff version",
         "",
     )
-    check(code == 0 and "deleted" in said, said + complaint)
+    check(code == 0 and "deleted" in output, output + stderr)
 
 
 def dependents_are_deleted_only_on_request():

@@ -29,8 +29,8 @@ harness.enter_namespace()
 debian.mount_over_host()  # also lets the test change /etc
 
 
-def sh(*words):
-    subprocess.run([str(word) for word in words], check=True)
+def sh(*args):
+    subprocess.run([str(word) for word in args], check=True)
 
 
 if subprocess.run(["unshare", "-Ur", "true"], capture_output=True, user=UID, group=UID, extra_groups=[]).returncode:
@@ -91,9 +91,9 @@ class Laptop(LocalCluster):
         done = self.run(self.skiff, "node", "shell", node, "--", "sh", "-c", script, ok=False)
         return (done.stdout + done.stderr).strip()
 
-    def refused(self, cause, *words):
-        done = self.run(self.skiff, *words, ok=False)
-        check(done.returncode == 1 and cause in done.stderr, f"skiff {' '.join(words)}: {done.stdout}{done.stderr}")
+    def refused(self, cause, *args):
+        done = self.run(self.skiff, *args, ok=False)
+        check(done.returncode == 1 and cause in done.stderr, f"skiff {' '.join(args)}: {done.stdout}{done.stderr}")
 
     def import_image(self, name, version):
         """Returns its ID."""
@@ -186,8 +186,8 @@ def replaced_images_are_collected():
     check(laptop.shell("shop", "cat /version") == "used", "a container on another node lost its image")
     laptop.kubectl("delete", "pod/shop")
     wait_for("the old image to go", lambda: used not in laptop.images(), 60)
-    said = laptop.up("image", "prune", "--all")
-    check(said.split() == ["shop:dev"] and len(laptop.images()) == 2, said)
+    output = laptop.up("image", "prune", "--all")
+    check(output.split() == ["shop:dev"] and len(laptop.images()) == 2, output)
 
 
 class ClusterRegistry(harness.Registry):
@@ -241,8 +241,8 @@ def failed_commands_change_nothing():
     with subprocess.Popen(command, env=laptop.env, user=UID, group=UID, stderr=subprocess.PIPE, text=True) as up:
         wait_for("the new cluster", lambda: "interrupted" in laptop.up("ls", "-o", "name"))
         up.send_signal(signal.SIGINT)
-        said = up.stderr.read()
-    check("skiff up: interrupted" in said, said)
+        output = up.stderr.read()
+    check("skiff up: interrupted" in output, output)
     check(laptop.up("ls", "-o", "name").split() == ["default"], "a failed command left a cluster")
 
 
@@ -252,17 +252,17 @@ def pods_know_the_hosts_names():
     for address in ("127.0.0.1", "::1"):
         wait_for(f"the Ingress at {address}", lambda: fetch(address, ports["ingress"], Host=hosts[0]) == HELLO)
     for host in hosts:
-        said = laptop.shell("web", f"wget -qO- http://{host}:{ports['ingress']}/")
-        check(said == HELLO, f"{host}: {said}")
+        output = laptop.shell("web", f"wget -qO- http://{host}:{ports['ingress']}/")
+        check(output == HELLO, f"{host}: {output}")
     with socket.create_server(("127.0.0.1", 6379)):
         for port in (6379, ports["services"]):
-            said = laptop.shell("web", f"wget -qO- http://shop.localhost:{port}/")
-            check("refused" in said, f"a pod reached port {port} of the host: {said}")
+            output = laptop.shell("web", f"wget -qO- http://shop.localhost:{port}/")
+            check("refused" in output, f"a pod reached port {port} of the host: {output}")
     with open("/etc/hosts", "a") as file:
         file.write("192.0.2.9 printer.test\n")
     for name, address in (("nas.test", LAN), ("wiki", LAN), ("printer.test", "192.0.2.9")):
-        said = laptop.shell("web", f"busybox timeout 20 wget -O- http://{name}:1/")
-        check(f"({address}:1)" in said, f"{name}: {said}")
+        output = laptop.shell("web", f"busybox timeout 20 wget -O- http://{name}:1/")
+        check(f"({address}:1)" in output, f"{name}: {output}")
     with open("/etc/resolv.conf", "a") as file:
         file.write("search corp.test vpn.test\n")
     wait_for("the new search domain", lambda: "vpn.test" in laptop.on_node("node-3", "cat /etc/resolv.conf"))
@@ -282,10 +282,10 @@ def the_host_reaches_services():
     check(service(Origin="https://evil.example") == service(Sec_Fetch_Site="cross-site") == 403, "a web page got in")
     url = f"http://web.default.svc.localhost:{ports['services']}/"
     for user, wanted in ((UID, HELLO), (UID + 1, "only the cluster's owner")):
-        said = subprocess.run(["curl", "-s", url], capture_output=True, text=True, user=user).stdout
-        check(wanted in said, said)
-    said = laptop.up("connect", "--", "sh", "-c", "curl -s http://web http://web.default.svc.cluster.local; ls src")
-    check(said.splitlines() == [HELLO, HELLO, "main.c"], said)
+        output = subprocess.run(["curl", "-s", url], capture_output=True, text=True, user=user).stdout
+        check(wanted in output, output)
+    output = laptop.up("connect", "--", "sh", "-c", "curl -s http://web http://web.default.svc.cluster.local; ls src")
+    check(output.splitlines() == [HELLO, HELLO, "main.c"], output)
 
 
 def pulls_use_the_hosts_logins():
@@ -305,8 +305,8 @@ def pulls_use_the_hosts_logins():
     laptop.write("bin/docker-credential-vault", script, 0o755)
     laptop.write(".docker/config.json", json.dumps({"auths": {"localhost:5000": {}}, "credsStore": "vault"}))
     laptop.start_pods(busybox_pod("private", container={"image": image + "helper"}, hostNetwork=True))
-    said = laptop.shell("private", f"wget -qO- http://host.localhost:5005/logins?image={image}helper")
-    check("403" in said, f"a pod asked for the logins: {said}")
+    output = laptop.shell("private", f"wget -qO- http://host.localhost:5005/logins?image={image}helper")
+    check("403" in output, f"a pod asked for the logins: {output}")
     laptop.kubectl("delete", "pod/private")
     found = subprocess.run(["grep", "-rlF", "-e", PASSWORD, "-e", encoded, laptop.cluster], capture_output=True)
     check(not found.stdout, f"the password was copied to {found.stdout}")
@@ -323,8 +323,8 @@ def any_user_writes_to_the_source_folder():
         busybox ln -s ../main.c link; busybox mkfifo pipe; busybox touch -d 2001-01-01 old; echo long > cut; echo s > cut
         for i in $(seq 300); do echo > file-with-a-rather-long-name-$i; done; ls | wc -l; busybox rm file-*
         busybox cmp hard /bin/busybox; cat link cut; busybox stat -c %u ."""
-    said = laptop.shell("user", script)
-    check(said.splitlines() == ["306", "int main;", "int x;", "s", "1000"], said)
+    output = laptop.shell("user", script)
+    check(output.splitlines() == ["306", "int main;", "int x;", "s", "1000"], output)
     check(laptop.shell("admin", "busybox chown -R 999:999 /v && cat /v/out/cut") == "s", "chown failed")
     laptop.write("src/main.c", "edited\n")
     check(laptop.shell("user", "cat /v/main.c") == "edited", "the pod sees an old version")
@@ -401,13 +401,13 @@ def the_home_directory_can_be_withheld():
     laptop.write("deploy/team.yaml", "{apiVersion: v1, kind: Namespace, metadata: {name: team}}")
     key = laptop.home / ".ssh/key"
     laptop.up("up", "--share-home", "ro")
-    said = laptop.on_node("node-1", f"cat {key}; touch {key}; touch /host{key}")
-    check("canary" in said and "Read-only" in said and "No such file" in said, said)
+    output = laptop.on_node("node-1", f"cat {key}; touch {key}; touch /host{key}")
+    check("canary" in output and "Read-only" in output and "No such file" in output, output)
     laptop.up("stop")
     laptop.up("up", "--share-home", "none", "--mounts", "src", "--manifests", "deploy", "--logins=false")
     paths = " ".join(f"{root}{key}" for root in ("", "/host", "/.host", "/proc/1/root", f"{laptop.home}/src/../../.."))
-    said = laptop.on_node("node-1", f"cat {paths}; ls {laptop.home}/src")
-    check("canary" not in said and "main.c" in said, said)
+    output = laptop.on_node("node-1", f"cat {paths}; ls {laptop.home}/src")
+    check("canary" not in output and "main.c" in output, output)
     wait_for("the manifest", lambda: "team" in laptop.kubectl("get", "namespaces"))
     laptop.import_image("local/busybox:1", "1")
     laptop.start_pods(busybox_pod("inside"))
@@ -416,10 +416,10 @@ def the_home_directory_can_be_withheld():
 
 
 def a_cluster_of_root_limits_nodes_and_writes_as_the_user():
-    def sudo(*words):
+    def sudo(*args):
         env = {"PATH": os.environ["PATH"], "SUDO_UID": str(UID), "SKIFF_CLUSTERS": str(laptop.data / "root")}
-        done = subprocess.run([laptop.skiff, *words], capture_output=True, text=True, env=env, cwd=laptop.home)
-        check(done.returncode == 0, f"sudo skiff {' '.join(words)}: {done.stdout}{done.stderr}")
+        done = subprocess.run([laptop.skiff, *args], capture_output=True, text=True, env=env, cwd=laptop.home)
+        check(done.returncode == 0, f"sudo skiff {' '.join(args)}: {done.stdout}{done.stderr}")
         return done.stdout
 
     laptop.up("down", "default")

@@ -70,10 +70,10 @@ def start():
     subprocess.run(["mount", "--bind", user.home / "resolv.conf", "/etc/resolv.conf"], check=True)
     for port in 5432, 6379:
         serve("127.0.0.1", port)
-    said = user.up("up", "--allow-host-ports", "5432,5433,5005")
+    output = user.up("up", "--allow-host-ports", "5432,5433,5005")
     ports.update(
-        ingress=int(re.search(r"NAME.localhost:(\d+)", said)[1]),
-        registry=int(re.search(r"Registry: localhost:(\d+)", said)[1]),
+        ingress=int(re.search(r"NAME.localhost:(\d+)", output)[1]),
+        registry=int(re.search(r"Registry: localhost:(\d+)", output)[1]),
     )
     archive = user.home / "busybox.tar"
     harness.docker_archive(archive, "local/busybox:1", ["sh"])
@@ -141,11 +141,11 @@ def open_connections_do_not_stop_dns():
     silent.settimeout(60)
     create(*external("silent", "host.skiff.internal", 5433), *external("later", "host.skiff.internal", 5432))
     wait_for("the Ingresses", lambda: status("ingress", Host="later") == 200)
-    links = []
+    connections = []
     for _ in range(520):
-        links.append(socket.create_connection(("127.0.0.1", ports["ingress"])))
-        links[-1].sendall(b"GET / HTTP/1.1\r\nHost: silent\r\n\r\n")
-        links.append(silent.accept()[0])
+        connections.append(socket.create_connection(("127.0.0.1", ports["ingress"])))
+        connections[-1].sendall(b"GET / HTTP/1.1\r\nHost: silent\r\n\r\n")
+        connections.append(silent.accept()[0])
     answer = on_node("busybox nslookup -type=a a.example")
     check("NXDOMAIN" in answer, answer)
 

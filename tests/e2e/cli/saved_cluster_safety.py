@@ -24,9 +24,9 @@ outside = user.home / "outside"
 versions = itertools.count(1)
 
 
-def refused(cause, *words):
-    done = user.run(user.skiff, *words, ok=False)
-    check(done.returncode == 1 and cause in done.stderr, f"skiff {words}: {done.stdout}{done.stderr}")
+def refused(cause, *args):
+    done = user.run(user.skiff, *args, ok=False)
+    check(done.returncode == 1 and cause in done.stderr, f"skiff {args}: {done.stdout}{done.stderr}")
 
 
 def leftovers():
@@ -161,8 +161,8 @@ def root_starts_the_file_of_a_user():
     root = LocalCluster()
     try:
         root.up("clone", user.home / "one.skiff", "two")
-        shown = root.kubectl("exec", "holder", "--", "busybox", "find", "/shown").split()
-        check(shown == ["/shown", "/shown/replaced", "/shown/replaced/new"], f"the image has {shown}")
+        paths = root.kubectl("exec", "holder", "--", "busybox", "find", "/shown").split()
+        check(paths == ["/shown", "/shown/replaced", "/shown/replaced/new"], f"the image has {paths}")
         owner = root.kubectl("exec", "holder", "--", "busybox", "stat", "-c%u", "/data/odd").strip()
         check(owner == "71", f"the owner is {owner}")
     finally:
@@ -225,8 +225,8 @@ def credentials_open_only_their_own_cluster():
     check(revision() > before and "too old" in old.stderr, f"a revision is used twice: {old.stderr}")
 
 
-def kill_when_staged(pattern, *words):
-    process = user.spawn(*words)
+def kill_when_staged(pattern, *args):
+    process = user.spawn(*args)
     before = leftovers()
 
     def reached():
@@ -272,7 +272,7 @@ def parallel_commands_take_turns():
         "save one", "reset one", "clone one two", "clone one two", "save one", "export one one.skiff"
     )
     check(sorted(code for code, _ in results) == [0, 0, 0, 0, 0, 1], str(results))
-    check(any("already exists" in said for _, said in results[2:4]), str(results))
+    check(any("already exists" in output for _, output in results[2:4]), str(results))
     check({version_of("one"), version_of("two")} <= {saved, current} and not leftovers(), str(results))
     user.up("down", "two")
 
@@ -282,8 +282,8 @@ def reset_asks_and_says_what_it_discards():
     user.up("save", "one")
     current = write_version()
     env = {**user.env, "SKIFF_CLUSTERS": str(user.clusters)}
-    code, said = harness.on_terminal([user.skiff, "reset", "one"], "n\n", env)
-    check(code == 1 and 'Delete all changes to the cluster "one"' in said, said)
+    code, output = harness.on_terminal([user.skiff, "reset", "one"], "n\n", env)
+    check(code == 1 and 'Delete all changes to the cluster "one"' in output, output)
     check(
         "saved state" in harness.on_terminal([user.skiff, "down", "one"], "n\n", env)[1], "down does not name the save"
     )
@@ -446,9 +446,9 @@ def a_file_brings_no_access_to_the_host():
     }
     entries = entries_of(user.home / "one.skiff")
     write_export([(i, json.dumps(settings).encode() if i.name == "cluster.yaml" else data) for i, data in entries])
-    said = user.up("clone", "hostile.skiff", "new", "--wait=0")
+    output = user.up("clone", "hostile.skiff", "new", "--wait=0")
     for flag in ("--address", "--mounts", "--allow-host-ports", "--encryption-keys-command", "--write-kubeconfig"):
-        check(flag in said, f"{flag} is not mentioned: {said}")
+        check(flag in output, f"{flag} is not mentioned: {output}")
     stored = (user.clusters / "new/cluster.yaml").read_text()
     check("outside" not in stored and "0.0.0.0" not in stored and "allowHostPorts" not in stored, stored)
     readers = {"through-host": f"/host{outside}", "through-home": str(outside)}
@@ -477,9 +477,9 @@ def a_full_disk_loses_nothing():
         data.write_bytes(b"2" * (40 << 20))
         size = shutil.disk_usage(user.clusters).used + (30 << 20)
         subprocess.run(["mount", "-o", f"remount,size={size}", user.clusters], check=True)
-        for words in ("save one", "reset one", "clone one two", "export --current one one.skiff"):
-            refused("No space left", *words.split())
-            check(os.listdir(user.clusters) == ["one"] and data.read_bytes() == b"2" * (40 << 20), words)
+        for args in ("save one", "reset one", "clone one two", "export --current one one.skiff"):
+            refused("No space left", *args.split())
+            check(os.listdir(user.clusters) == ["one"] and data.read_bytes() == b"2" * (40 << 20), args)
             user.on("one", "get", "--raw=/readyz")
         subprocess.run(["mount", "-o", "remount,size=1g", user.clusters], check=True)
         user.up("reset", "one")

@@ -129,8 +129,8 @@ def the_operator_works(cluster, user=developer):
 
 
 def all_succeed(*commands):
-    for code, said in developer.at_once(*commands):
-        check(code == 0 and "3 pods are ready" in said, said)
+    for code, output in developer.at_once(*commands):
+        check(code == 0 and "3 pods are ready" in output, output)
 
 
 def a_cluster_is_prepared():

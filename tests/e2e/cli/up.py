@@ -334,8 +334,8 @@ def foreign_entries_are_kept():
 
 
 def the_tour():
-    said = local_cluster.up("tour", seconds=300)
-    check("Tour complete" in said and "deployment.apps/web recreated" in said, said)
+    output = local_cluster.up("tour", seconds=300)
+    check("Tour complete" in output and "deployment.apps/web recreated" in output, output)
 
 
 def nothing_is_left(who=None):
@@ -368,8 +368,8 @@ def without_root():
         return
     user = LocalCluster(uid)
     try:
-        said = user.up("up", "mine", "--nodes", "2")
-        check("Rootless mode:" in said, said)
+        output = user.up("up", "mine", "--nodes", "2")
+        check("Rootless mode:" in output, output)
         user.kubectl("apply", "-f", readable(user))
         wait_for("pods", lambda: len(user.ready_pods("skiff-mine")) == 3, 60)
         check(answers(user, "mine") in user.ready_pods("skiff-mine"), "no answer")

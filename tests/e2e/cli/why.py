@@ -12,8 +12,8 @@ harness.enter_namespace()
 cluster = Cluster()
 
 
-def why(*words, ok=True):
-    done = cluster.skiff_command("why", *words, "--data-dir", str(cluster.data), ok=ok)
+def why(*args, ok=True):
+    done = cluster.skiff_command("why", *args, "--data-dir", str(cluster.data), ok=ok)
     return done.stdout + done.stderr
 
 
@@ -121,12 +121,8 @@ def a_crashing_pod_gets_its_log_and_no_scores():
     check("SCORE" not in explained(pod, "exited with code 7"), "node scores for a crash")
     wait_for("the log", lambda: "bad flag" in follow(explained(pod, " logs "), "logs").stdout, pause=0.5)
     check(json.loads(why("deployment", "good", "-o", "json")) == {"healthy": True, "warnings": []}, "JSON")
-    for words, expected in (
-        ("pod/absent", "not found"),
-        ("nonsense/x", "resource type"),
-        ("pod/a pod/b", "one object"),
-    ):
-        check(expected in why(*words.split(), ok=False), words)
+    for args, expected in (("pod/absent", "not found"), ("nonsense/x", "resource type"), ("pod/a pod/b", "one object")):
+        check(expected in why(*args.split(), ok=False), args)
 
 
 def advice_repairs():

@@ -123,15 +123,15 @@ class Developer(LocalCluster):
         (self.home / name).parent.mkdir(parents=True, exist_ok=True)
         (self.home / name).write_text(text)
 
-    def sudo(self, *words, ok=True, **preserved):
+    def sudo(self, *args, ok=True, **preserved):
         env = {"HOME": str(self.root_data), "PATH": os.environ["PATH"], "SUDO_UID": str(UID), **preserved}
-        done = subprocess.run([self.skiff, *words], capture_output=True, text=True, env=env, cwd=self.home, timeout=90)
-        check(not ok or done.returncode == 0, f"sudo skiff {' '.join(words)}: {done.stdout}{done.stderr}")
+        done = subprocess.run([self.skiff, *args], capture_output=True, text=True, env=env, cwd=self.home, timeout=90)
+        check(not ok or done.returncode == 0, f"sudo skiff {' '.join(args)}: {done.stdout}{done.stderr}")
         return done.stdout
 
-    def refused(self, cause, *words):
-        done = self.run(self.skiff, *words, ok=False)
-        check(done.returncode == 1 and cause in done.stderr, f"skiff {' '.join(words)}: {done.stdout}{done.stderr}")
+    def refused(self, cause, *args):
+        done = self.run(self.skiff, *args, ok=False)
+        check(done.returncode == 1 and cause in done.stderr, f"skiff {' '.join(args)}: {done.stdout}{done.stderr}")
 
     def get(self, what, path):
         return self.kubectl("get", *what.split(), f"-o=jsonpath={{{path}}}")
@@ -195,10 +195,10 @@ def wait_for_version(version):
 
 def cluster_from_a_file():
     facts["proxy"] = socket.create_server(("127.0.0.1", 3128))
-    said = dev.run(
+    output = dev.run(
         "env", "HTTP_PROXY=127.0.0.1:3128", "HTTPS_PROXY=127.0.0.1:3128", dev.skiff, "up", "-f", "project/skiff.yaml"
     ).stdout
-    check("http://NAME.localhost:9080 " in said and "Registry: localhost:5005" in said, said)
+    check("http://NAME.localhost:9080 " in output and "Registry: localhost:5005" in output, output)
     facts["url"] = "http://shop.localhost:9080/"
     check(dev.get("nodes", ".items[*].status.capacity.pods") == "42 42 42", "a server flag did not reach all nodes")
     check(dev.get("nodes -l zone=b", ".items[*].metadata.name") == "node-2", "wrong labels")
@@ -224,8 +224,8 @@ def nodes_have_their_own_files():
         shell("node-1", "echo > /private/canary; echo > /log/canary; echo written > /home/canary") == "",
         "failed to write",
     )
-    said = shell("node-2", "ls /private /log; cat /home/canary /shared/note; echo > /shared/note")
-    check("canary" not in said and "written\nshared" in said and "Read-only" in said, said)
+    output = shell("node-2", "ls /private /log; cat /home/canary /shared/note; echo > /shared/note")
+    check("canary" not in output and "written\nshared" in output and "Read-only" in output, output)
     check(not os.path.exists("/mnt/private") and not os.path.exists("/var/log/canary"), "a node wrote to the host")
 
 
@@ -250,9 +250,9 @@ def push_and_open_in_a_browser():
 
 
 def the_registry_checks_its_clients():
-    def status(*words, user=UID):
+    def status(*args, user=UID):
         return subprocess.run(
-            ["curl", "-so", "/dev/null", "-w", "%{http_code}", *words], capture_output=True, text=True, user=user
+            ["curl", "-so", "/dev/null", "-w", "%{http_code}", *args], capture_output=True, text=True, user=user
         ).stdout
 
     url = "http://localhost:5005/v2/team/shop"
@@ -277,8 +277,8 @@ def rebuild_and_load():
         dev.kubectl("rollout", "restart", "deployment/shop")
         wait_for_version(version)
     dev.run("podman", "tag", "shop:dev", "piped:1")
-    said = dev.run("bash", "-c", "./skiff image import <(podman save piped:1)").stdout
-    check(said.split() == ["localhost/piped:1", "piped:1"], said)
+    output = dev.run("bash", "-c", "./skiff image import <(podman save piped:1)").stdout
+    check(output.split() == ["localhost/piped:1", "piped:1"], output)
     check(not list(dev.cluster.glob("node-3/images/layers/*")), "imported images are stored more than once")
     dev.kubectl("delete", "pod", "node-1")
     dev.refused("used by a container", "image", "rm", "tools:1")
@@ -317,10 +317,10 @@ def ports_open_on_the_host():
             "--overrides",
             json.dumps({"spec": spec}),
         )
-    shown = wait_for("an address", lambda: dev.get("service/web", ".status.loadBalancer.ingress[*].ip"))
+    ip = wait_for("an address", lambda: dev.get("service/web", ".status.loadBalancer.ingress[*].ip"))
     moved = dev.address_of("store/direct:81")
     wait_for("the Service to show its port", lambda: moved in dev.kubectl("get", "service/direct").split())
-    for address in ("127.0.0.1:7001", f"{shown}:7003", f"{shown}:7005", moved):
+    for address in ("127.0.0.1:7001", f"{ip}:7003", f"{ip}:7005", moved):
         wait_for(address, lambda: fetch(f"http://{address}/") == "busybox says hello", 60)
 
     def echoes(port):
@@ -354,13 +354,13 @@ def pods_reach_the_host():
     for address in (("127.0.0.1", 5432), ("127.0.0.1", 6379), (LAN, 8000)):
         threading.Thread(target=http.server.ThreadingHTTPServer(address, Database).serve_forever, daemon=True).start()
 
-    def ask(address):
+    def request(address):
         return shell("node-2", f"busybox timeout 3 wget -qO- http://{address}/")
 
     for address in ("host.skiff.internal:5432", f"{LAN}:8000"):
-        wait_for(address, lambda: ask(address) == "a row")
+        wait_for(address, lambda: request(address) == "a row")
     for address in ("host.skiff.internal:6379", f"{LAN}:8001"):
-        wait_for(f"{address} to refuse", lambda: "Connection refused" in ask(address))
+        wait_for(f"{address} to refuse", lambda: "Connection refused" in request(address))
     same_port = f"""import socket
 for address in ("host.skiff.internal", 5432), ("{LAN}", 8000):
     s = socket.socket(); s.setsockopt(1, 2, 1); s.bind(("", 40000)); s.connect(address); s.send(b"GET / HTTP/1.0\\n\\n"); print(s.makefile().read()[-5:])"""
@@ -376,9 +376,9 @@ for address in ("host.skiff.internal", 5432), ("{LAN}", 8000):
         dev.kubectl("logs", "client") == "a row\na row\n",
         "two connections from one source port: " + dev.kubectl("logs", "client"),
     )
-    check("a row" not in ask("169.254.41.2:6379"), "a pod used the address that is reserved for image pulls")
+    check("a row" not in request("169.254.41.2:6379"), "a pod used the address that is reserved for image pulls")
     dev.up("up", "shop", "--allow-host-ports", "5432,6379")
-    wait_for("the newly allowed port", lambda: ask("host.skiff.internal:6379") == "a row")
+    wait_for("the newly allowed port", lambda: request("host.skiff.internal:6379") == "a row")
 
     registry = harness.Registry(dev.root_data)
     dev.cleanups.append(registry.stop)
@@ -398,10 +398,11 @@ for address in ("host.skiff.internal", 5432), ("{LAN}", 8000):
 def break_and_diagnose():
     start_pod("broken", "node-1", "localhost:5005/missing:1")
     wait_for("a diagnosis", lambda: "broken" in dev.up("status", "shop"))
-    said = dev.up("status", "shop")
+    output = dev.up("status", "shop")
     check(
-        "skiff image load --context skiff-shop localhost:5005/missing:1" in said and "https://127.0.0.1:6443 " in said,
-        said,
+        "skiff image load --context skiff-shop localhost:5005/missing:1" in output
+        and "https://127.0.0.1:6443 " in output,
+        output,
     )
     dev.kubectl("delete", "pod", "broken")
     check(
@@ -418,13 +419,13 @@ def break_and_diagnose():
     if (
         harness.SANITIZER == "thread"
     ):  # it starts a thread in a forked child, which then cannot unshare a user namespace
-        said = dev.run(dev.skiff, "check", ok=False).stdout
-        check(said.count("MISS") == 1 and "MISS  user namespaces" in said, said)
+        output = dev.run(dev.skiff, "check", ok=False).stdout
+        check(output.count("MISS") == 1 and "MISS  user namespaces" in output, output)
     else:
         check("meets all requirements" in dev.up("check"), "check finds fault with a working cluster")
     check("CIS" in dev.run(dev.skiff, "check", "security", ok=False).stdout, "check security found no cluster")
     dev.kubectl("config", "use-context", "work")
-    for words in (["--context", "skiff-shop"], ["--cluster", "shop"]):
+    for args in (["--context", "skiff-shop"], ["--cluster", "shop"]):
         for command in (
             "status",
             "image ls",
@@ -436,11 +437,11 @@ def break_and_diagnose():
             "history -n store",
             "undo deployment/shop -n store --dry-run",
         ):
-            done = dev.run(dev.skiff, *command.split(), *words, ok=command != "check network")
+            done = dev.run(dev.skiff, *command.split(), *args, ok=command != "check network")
             check(done.stdout and not done.stderr, f"{command}: {done.stderr}")
     dev.refused("", "image", "import", "project/tools.tar")
     dev.kubectl("config", "use-context", "skiff-shop")
-    for shell_name, words, wanted in (
+    for shell_name, args, wanted in (
         ("bash", "st", "start"),
         ("bash", "up --allow", "--allow-host-ports"),
         ("bash", "down s", "shop"),
@@ -448,11 +449,13 @@ def break_and_diagnose():
         ("bash", "status --context sk", "skiff-shop"),
         ("zsh", "down s", "shop"),
     ):
-        script = f"source <(./skiff completion {shell_name}); COMP_WORDS=(./skiff {words}); COMP_CWORD={len(words.split())}; "
+        script = (
+            f"source <(./skiff completion {shell_name}); COMP_WORDS=(./skiff {args}); COMP_CWORD={len(args.split())}; "
+        )
         script += "compgen -F _skiff" if shell_name == "zsh" else '_skiff; echo "${COMPREPLY[@]}"'
         if shell_name == "zsh":
             script = "autoload -U compinit; compinit -u; " + script
-        check(wanted in dev.run(shell_name, "-c", script).stdout.split(), f"{shell_name} does not complete {words}")
+        check(wanted in dev.run(shell_name, "-c", script).stdout.split(), f"{shell_name} does not complete {args}")
 
 
 def nodes_come_and_go():
@@ -520,8 +523,8 @@ def stop_restore_and_start():
 
 
 def a_cluster_of_root():
-    said = dev.sudo("up", "--nodes", "2")
-    check("http://NAME.localhost " in said and "sudo skiff down default" in said, said)
+    output = dev.sudo("up", "--nodes", "2")
+    check("http://NAME.localhost " in output and "sudo skiff down default" in output, output)
     dev.up("image", "load", "shop:dev")
     dev.sudo("image", "import", "project/tools.tar")
     start_pod("tools", "node-2", imagePullPolicy="Never")

@@ -20,7 +20,7 @@ def move(server, number):
 
 
 def addresses_are_known():
-    testbed.whole(seconds=60)
+    testbed.wait_for_voters(seconds=60)
     wanted = {s.ip for s in testbed.servers.values()}
     path = "jsonpath={.endpoints[*].addresses[*]}"
     wait_for(
@@ -34,7 +34,7 @@ def three_servers_start():
     for server in (b, c):
         server.begin("--server", f"https://{a.ip}:6443")
     a.start("--cluster-init")
-    testbed.whole(seconds=90)
+    testbed.wait_for_voters(seconds=90)
 
 
 def the_leader_moves():

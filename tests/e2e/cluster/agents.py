@@ -87,7 +87,7 @@ def two_agents_join():
             str(testbed.directory / "registries.yaml"),
         )
     wait_for("three nodes", lambda: sum(map(is_ready, objects("nodes"))) == 3, 40)
-    words = b.refused(
+    error = b.refused(
         "--server",
         f"https://{a.ip}:6443",
         "--token",
@@ -95,7 +95,7 @@ def two_agents_join():
         "--data-dir",
         str(testbed.directory / "nobody"),
     )
-    check("the token is unknown" in words, words)
+    check("the token is unknown" in error, error)
 
 
 def join_tokens_expire():
@@ -167,8 +167,8 @@ def ingress_works_on_every_node():
             if is_ready(p)
         }
 
-    def ask(pod, url):
-        """What a pod hears from another part of the shop; "" when it is not let through."""
+    def request(pod, url):
+        """Returns the response to a request from the pod, or "" if it is blocked."""
         return a.kubectl("exec", "-n", "shop", pod, "--", "/skiff", "demo", "get", url, ok=False).stdout
 
     key, certificate = str(testbed.directory / "shop.key"), str(testbed.directory / "shop.crt")
@@ -211,17 +211,17 @@ def ingress_works_on_every_node():
             lambda: "welcome to front-" in subprocess.run(page, capture_output=True, text=True).stdout,
         )
     for pod, node in of("front").items():
-        wait_for(f"the queue from {node}", lambda: "queue" in ask(pod, "http://queue/"))
+        wait_for(f"the queue from {node}", lambda: "queue" in request(pod, "http://queue/"))
     with futures.ThreadPoolExecutor() as pool:  # each waits until it gives up
-        heard = list(pool.map(lambda pod: ask(pod, "http://database/"), of("front")))
-    check(heard == ["", "", ""], f"the front reaches the database: {heard}")
+        responses = list(pool.map(lambda pod: request(pod, "http://database/"), of("front")))
+    check(responses == ["", "", ""], f"the front reaches the database: {responses}")
     for pod, node in of("queue").items():
-        wait_for(f"the database from {node}", lambda: "database" in ask(pod, "http://database/"))
+        wait_for(f"the database from {node}", lambda: "database" in request(pod, "http://database/"))
     a.kubectl("delete", "namespace", "shop", "--timeout=60s")
 
 
 def a_node_reads_only_its_own_objects():
-    def ask(*words):
+    def request(*error):
         return subprocess.run(
             [
                 "ip",
@@ -232,20 +232,20 @@ def a_node_reads_only_its_own_objects():
                 "--kubeconfig",
                 str(b.data / "kubeconfig"),
             ]
-            + list(words),
+            + list(error),
             capture_output=True,
             text=True,
         )
 
-    check(ask("get", "nodes").returncode == 0, "a node cannot see nodes")
-    for words in (
+    check(request("get", "nodes").returncode == 0, "a node cannot see nodes")
+    for error in (
         ["get", "secrets", "-A"],
         ["get", "pods", "-A"],
         ["delete", "node", "c"],
         ["label", "node", "c", "x=y"],
     ):
-        done = ask(*words)
-        check("orbidden" in done.stderr, f"{words}: {done.stdout}{done.stderr}")
+        done = request(*error)
+        check("orbidden" in done.stderr, f"{error}: {done.stdout}{done.stderr}")
 
 
 def pvcs_keep_their_data():

@@ -119,8 +119,8 @@ def ports_and_proxies_reach_every_node():
         finally:
             forward.terminate()
             forward.wait(10)
-        answer = a.kubectl("get", "--raw", f"/api/v1/namespaces/default/pods/{name}:8000/proxy/index.html").stdout
-        check("busybox says hello" in answer, f"a pod's proxy on {node}: {answer}")
+        response = a.kubectl("get", "--raw", f"/api/v1/namespaces/default/pods/{name}:8000/proxy/index.html").stdout
+        check("busybox says hello" in response, f"a pod's proxy on {node}: {response}")
         check(a.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy/healthz").stdout == "ok", f"proxy to {node}")
 
 
@@ -165,7 +165,7 @@ def a_tunnel_ends_when_the_node_is_reachable():
     wait_for("a direct connection", is_direct, 40, 0.5)
 
 
-def a_server_that_was_away_is_found_again():
+def agents_reconnect_after_a_server_restart():
     a.kill()
     a.start()
     wait_for("three nodes", all_ready, 60)
@@ -194,8 +194,8 @@ def a_node_that_was_removed_stays_out():
     c.stop()
     a.kubectl("delete", "node", "c")
     expire(c)
-    words = c.refused("--server", f"https://{a.ip}:6443")
-    check("the cluster has no node c any more" in words, words)
+    error = c.refused("--server", f"https://{a.ip}:6443")
+    check("the cluster has no node c any more" in error, error)
 
 
 STEPS = [
@@ -205,7 +205,7 @@ STEPS = [
     ports_and_proxies_reach_every_node,
     tunnels_are_not_used_up,
     a_tunnel_ends_when_the_node_is_reachable,
-    a_server_that_was_away_is_found_again,
+    agents_reconnect_after_a_server_restart,
     a_node_comes_back_after_a_year,
     a_node_that_was_removed_stays_out,
 ]

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Three servers as docs/guides/high-availability.md says, each in a network namespace of its own behind a bridge, with a real
-kubectl: made, used, and hurt. What was acknowledged must be there afterwards."""
+kubectl: setup, use and faults. No acknowledged write may be lost."""
 import http.client
 import json
 import shutil
@@ -29,7 +29,7 @@ def config_map(name):
 
 
 def write(server, name, timeout=10.0):
-    status, _, body = server.ask("POST", MAPS, config_map(name), timeout)
+    status, _, body = server.request("POST", MAPS, config_map(name), timeout)
     check(status == 201, f"write at {server.name}: {status} {body}")
     acknowledged.add(name)
 
@@ -45,10 +45,10 @@ def nothing_lost():
 
 
 class Load:
-    """Writers that go on for as long as it takes, each at whichever of its servers answers."""
+    """Writers that run until stop(), and fail over between the servers."""
 
     def __init__(self, name, servers, writers=4):
-        self.over = False
+        self.stopped = False
         self.times = []
         self.counts = {f"{name}-{i}": 0 for i in range(writers)}
         self.failures = 0
@@ -57,11 +57,11 @@ class Load:
             t.start()
 
     def write(self, name, servers):
-        n, turn, link = 0, 0, None
-        while not self.over:
+        n, turn, connection = 0, 0, None
+        while not self.stopped:
             server = servers[turn % len(servers)]
-            link = link or server.connect(1.0)
-            status, _, _ = server.ask("POST", MAPS, config_map(f"{name}-{n}"), connection=link)
+            connection = connection or server.connect(1.0)
+            status, _, _ = server.request("POST", MAPS, config_map(f"{name}-{n}"), connection=connection)
             if status == 201:
                 self.times.append(time.monotonic())
                 self.counts[name] += 1
@@ -70,8 +70,8 @@ class Load:
                 # It may have happened or not: the name is not used again.
                 self.failures += 1
                 turn += 1
-                link.close()
-                link = None
+                connection.close()
+                connection = None
                 time.sleep(0.02)
             n += 1
 
@@ -86,7 +86,7 @@ class Load:
         try:
             wait_for("more than 10 writes", lambda: len(self.times) > 10)
         finally:
-            self.over = True
+            self.stopped = True
         for t in self.threads:
             t.join()
         times = sorted(self.times)
@@ -110,14 +110,14 @@ def others_join():
     token = testbed.command("token", "create").stdout.strip()
     for server in (b, c):
         server.start("--server", f"https://{a.ip}:6443", "--token", token)
-    testbed.whole()
+    testbed.wait_for_voters()
     table = testbed.command("status").stdout
     check(table.count("voter") == 2 and "leader" in table, table)
     b.stop()
     b.start()  # uses its stored identity
     b.stop()
-    b.start("--server", f"https://{a.ip}:6443", "--token", token)  # a unit file says so for ever
-    testbed.whole()
+    b.start("--server", f"https://{a.ip}:6443", "--token", token)  # a unit file keeps these flags
+    testbed.wait_for_voters()
 
 
 def wrong_joins():
@@ -126,7 +126,7 @@ def wrong_joins():
         refuse_joins_of(spare)
     finally:
         spare.remove()
-    check(len(testbed.status()["servers"]) == 3, "somebody came in")
+    check(len(testbed.status()["servers"]) == 3, "a refused server has joined")
 
 
 def refuse_joins_of(spare):
@@ -163,7 +163,7 @@ def refuse_joins_of(spare):
         "time": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 3600)),
         "settings": {},
     }
-    status, _, text = a.ask("POST", "/skiff/v1/join", body)
+    status, _, text = a.request("POST", "/skiff/v1/join", body)
     check(status == 409 and "clock is 1 h 0 min ahead" in text, text)
     for path in ("/skiff/v1/status", "/skiff/v1/encryption"):
         bare = http.client.HTTPSConnection(a.ip, 6443, timeout=5, context=ssl._create_unverified_context())
@@ -202,7 +202,7 @@ def addresses_are_allocated_once():
                 "metadata": {"name": f"svc-{number}-{i}"},
                 "spec": {"type": "NodePort", "ports": [{"port": 80}]},
             }
-            status, _, text = server.ask("POST", "/api/v1/namespaces/default/services", body)
+            status, _, text = server.request("POST", "/api/v1/namespaces/default/services", body)
             if status != 201:
                 problems.append(f"{server.name}: {status} {text}")
 
@@ -231,7 +231,7 @@ def the_leader_is_killed_under_load():
     print(f"     kill -9 of the leader under load: pause {pause:.2f} s, {count} writes, {load.failures} failed")
     nothing_lost()
     leader.start()
-    testbed.whole()
+    testbed.wait_for_voters()
     nothing_lost()
 
 
@@ -251,11 +251,11 @@ def the_leader_is_partitioned():
 
     wait_for("the old leader to notice", lambda: kubectl_beside_it("get", "--raw=/readyz").returncode != 0)
     inside = kubectl_beside_it("create", "configmap", "lonely")
-    # kubectl asks again for some seconds, as it does of every server that says Retry-After.
+    # kubectl retries for some seconds because of Retry-After.
     check(inside.returncode != 0 and "nothing was written" in inside.stderr, inside.stderr)
     print(f"     leader cut off: pause {pause:.2f} s, {count} writes")
     leader.cut(False)
-    testbed.whole()
+    testbed.wait_for_voters()
     nothing_lost()
     check(a.get(f"{MAPS}/lonely")[0] == 404, "a refused write happened")
 
@@ -291,7 +291,7 @@ def packets_are_lost():
     print(f"     one packet in ten lost: longest pause {pause:.2f} s, {count} writes, {load.failures} failed")
     for s in (a, b, c):
         lose_packets(s, False)
-    testbed.whole()
+    testbed.wait_for_voters()
     nothing_lost()
 
 
@@ -304,7 +304,7 @@ def the_leader_is_paused_and_resumed():
     pause, count = load.stop()
     print(f"     SIGSTOP of the leader: pause {pause:.2f} s, {count} writes")
     leader.pause(False)
-    testbed.whole()
+    testbed.wait_for_voters()
     nothing_lost()
 
 
@@ -317,7 +317,7 @@ def a_leader_that_leaves_hands_over():
     pause, count = load.stop()
     print(f"     SIGTERM to the leader: pause {pause:.2f} s, {count} writes")
     leader.start()
-    testbed.whole()
+    testbed.wait_for_voters()
     nothing_lost()
 
 
@@ -334,7 +334,7 @@ def keys_are_rotated_everywhere():
         s.stop()
     for s in (a, b, c):
         s.begin()
-    testbed.whole()
+    testbed.wait_for_voters()
     check(
         "swordfish" in c.kubectl("get", "secret", "before", "-o", "go-template={{.data.password|base64decode}}").stdout,
         "the secret after a restart",
@@ -349,7 +349,7 @@ def without_a_quorum():
     check(status == 503, f"consistent read: {status} {body}")
     status, body, _ = a.get(f"{MAPS}/before?resourceVersion=0")
     check(status == 200, f"read of the local copy: {status} {body}")
-    status, _, body = a.ask("POST", MAPS, config_map("nobody"))
+    status, _, body = a.request("POST", MAPS, config_map("nobody"))
     # Only a refusal that did not wait for the other servers has this message.
     check(status == 503 and "nothing was written: this server has no quorum" in body, f"write: {status} {body}")
     check("NO QUORUM" in testbed.command("status").stdout, "status")
@@ -379,7 +379,7 @@ def three_again_and_back_to_one():
     for s in (b, c):
         s.wipe()
         s.start("--server", f"https://{a.ip}:6443", "--token", token)
-    testbed.whole()
+    testbed.wait_for_voters()
     write(c, "three-again")
     nothing_lost()
     for s in (c, b):
@@ -387,7 +387,7 @@ def three_again_and_back_to_one():
         wait_for(f"{s.name} ends", lambda s=s: s.process.poll() is not None)
         line = s.refused()
         check("was removed from its cluster" in line, line)
-    testbed.whole(1)
+    testbed.wait_for_voters(1)
     write(a, "alone-again")
     a.stop()
     a.start()
@@ -409,7 +409,7 @@ def a_snapshot_becomes_three_new_servers():
     token = testbed.command("token", "create").stdout.strip()
     for s in (b, c):
         s.start("--server", f"https://{a.ip}:6443", "--token", token)
-    testbed.whole()
+    testbed.wait_for_voters()
     write(b, "restored")
     nothing_lost()
     secret = json.loads(c.kubectl("get", "secret", "before", "-o", "json").stdout)

@@ -64,17 +64,17 @@ def fetch(server, url, seconds=3):
 def fetch_from(pod, url):
     """What the pod gets: its demo program fetches for others."""
     node = testbed.servers[pod[2]]
-    answer = fetch(node, f"http://{pod[1]}:{PORT}/get?url={urllib.parse.quote(url, safe='')}", 6)
-    return answer.splitlines()[-1] if answer else "nothing"
+    response = fetch(node, f"http://{pod[1]}:{PORT}/get?url={urllib.parse.quote(url, safe='')}", 6)
+    return response.splitlines()[-1] if response else "nothing"
 
 
-def spread(ask, wanted, times=90):
-    """Asks until every one of `wanted` has answered; nobody else may, and no request may fail."""
+def spread(request, wanted, times=90):
+    """Sends requests until all of `wanted` have responded. Any other response is a failure."""
     count = collections.Counter()
     for _ in range(times):
-        answer = ask()
-        check(answer in wanted, f"answered {answer!r}; so far {dict(count)}")
-        count[answer] += 1
+        response = request()
+        check(response in wanted, f"answered {response!r}; so far {dict(count)}")
+        count[response] += 1
         if len(count) == len(wanted):
             return
     check(False, f"within {times} requests only {dict(count)}")
@@ -96,7 +96,7 @@ def three_servers_come_up():
     token = testbed.command("token", "create").stdout.strip()
     for server in (b, c):
         server.start("--server", f"https://{a.ip}:6443", "--token", token)
-    testbed.whole()
+    testbed.wait_for_voters()
 
     def ready():
         nodes = objects("nodes")
@@ -131,33 +131,33 @@ def all_pods_are_reachable():
     there = pods()
     for name, ip, _ in there:
         for server in testbed.servers.values():
-            answer = fetch(server, f"http://{ip}:{PORT}/")
-            check(answer == name, f"{name} from machine {server.name}: {answer}")
+            response = fetch(server, f"http://{ip}:{PORT}/")
+            check(response == name, f"{name} from machine {server.name}: {response}")
         for other in there:
-            answer = fetch_from(other, f"http://{ip}:{PORT}/")
-            check(answer == name, f"{name} from pod {other}: {answer}")
+            response = fetch_from(other, f"http://{ip}:{PORT}/")
+            check(response == name, f"{name} from pod {other}: {response}")
 
 
 def process_in(pod):
     """A process in the pod's network namespace."""
     for shim in harness.shims_of(testbed.servers[pod[2]].state):
         for pid in harness.children_of(shim):
-            shown = subprocess.run(
+            output = subprocess.run(
                 ["nsenter", "-t", str(pid), "-n", "ip", "-o", "-4", "addr", "show", "eth0"],
                 capture_output=True,
                 text=True,
             ).stdout
-            if f" {pod[1]}/" in shown:
+            if f" {pod[1]}/" in output:
                 return str(pid)
     raise harness.Failure(f"no process of {pod}")
 
 
-def seen_by(where, port, ask):
-    """The address a listener behind `where` (a command prefix) sees when ask() is called."""
+def seen_by(where, port, request):
+    """The address a listener behind `where` (a command prefix) sees when request() is called."""
     listener = subprocess.Popen(where + [sys.executable, "-uc", LISTENER, str(port)], stdout=subprocess.PIPE, text=True)
     try:
         listener.stdout.readline()
-        ask()
+        request()
         return listener.stdout.readline().strip()
     finally:
         listener.kill()
@@ -208,13 +208,13 @@ def routes_are_kept():
     """A deleted route is restored, a stale one is removed, and foreign ones are kept."""
     wanted = routes(a)
     gone = wanted[0].split()[0]
-    for words in (
+    for args in (
         ["del", gone],
         ["add", "10.42.77.0/24", "via", c.ip, "proto", "83"],
         ["add", "10.42.78.0/24", "via", c.ip],
     ):
-        subprocess.run(["ip", "-n", a.space, "route"] + words, check=True)
-    wait_for("routes put right", lambda: routes(a) == wanted)
+        subprocess.run(["ip", "-n", a.space, "route"] + args, check=True)
+    wait_for("the repair of the routes", lambda: routes(a) == wanted)
     left = subprocess.run(["ip", "-n", a.space, "route"], capture_output=True, text=True).stdout
     check("10.42.78.0/24" in left, left)
 
@@ -226,7 +226,7 @@ def a_killed_server_finds_its_pods():
     b.kill()
     check(fetch(c, f"http://{ip}:{PORT}/") == name, "a pod died with its server")
     b.start()
-    testbed.whole()
+    testbed.wait_for_voters()
     wait_for("the same pods", lambda: sorted(pods()) == before)
     check(fetch(c, f"http://{ip}:{PORT}/") == name, "a pod is out of reach")
 
@@ -236,16 +236,16 @@ def without_a_quorum():
     before = sorted(pods())
     for server in testbed.servers.values():
         server.kill()
-    words = "pod network ready"
-    seen = a.tail(10_000).count(words)
+    message = "pod network ready"
+    seen = a.tail(10_000).count(message)
     a.begin()
-    wait_for("the pod network", lambda: a.tail(10_000).count(words) > seen)
+    wait_for("the pod network", lambda: a.tail(10_000).count(message) > seen)
     check(a.get("/readyz")[0] != 200, "ready without a quorum")
     for name, ip, _ in before:
         check(fetch(a, f"http://{ip}:{PORT}/") == name, f"{name} is out of reach")
     b.start()
     c.start()
-    testbed.whole()
+    testbed.wait_for_voters()
     wait_for("the same pods", lambda: sorted(pods()) == before)
 
 
@@ -280,7 +280,7 @@ def a_machine_is_lost():
     for server in (a, b):
         wait_for("the proxy", lambda s=server: all(fetch(s, f"http://{service}/", 1) in names for _ in range(10)))
         spread(lambda s=server: fetch(s, f"http://{service}/"), names)
-    # Its Node is taken away: so is the way there.
+    # Deleting the Node removes its route.
     b.kubectl("delete", "node", "c")
     for server in (a, b):
         wait_for(f"routes of {server.name}", lambda s=server: len(routes(s)) == 1)

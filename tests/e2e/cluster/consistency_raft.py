@@ -15,7 +15,7 @@ def three_servers():
     token = testbed.command("token", "create").stdout.strip()
     for server in (b, c):
         server.start("--server", f"https://{a.ip}:6443", "--token", token)
-    testbed.whole()
+    testbed.wait_for_voters()
 
 
 checks = consistency.Checks(testbed, testbed.leader, [a.ip, b.ip, c.ip])

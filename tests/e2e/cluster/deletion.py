@@ -38,8 +38,8 @@ def own_files(directory, pattern):
     return sorted(path for path in directory.glob(pattern) if path not in planted)
 
 
-def skiff(*words):
-    return cluster.skiff_command(*words, "--data-dir", str(cluster.data)).stdout
+def skiff(*args):
+    return cluster.skiff_command(*args, "--data-dir", str(cluster.data)).stdout
 
 
 def shell(pod, script):

@@ -98,7 +98,7 @@ def await_recovery():
     for server in servers:
         wait_for("three endpoints", lambda: endpoints(server) == {s.ip for s in servers}, 40)
     if not etcd:
-        testbed.whole()
+        testbed.wait_for_voters()
 
 
 def run_pods(name, at, nodes=agents):
@@ -116,7 +116,7 @@ def run_pods(name, at, nodes=agents):
                 "containers": [{"name": "c", "image": "skiff/demo", "imagePullPolicy": "Never"}],
             },
         }
-        wait_for("a new pod", lambda: at.ask("POST", PODS, pod)[0] in (201, 409))
+        wait_for("a new pod", lambda: at.request("POST", PODS, pod)[0] in (201, 409))
     for node in nodes:
         wait_for(f"the pod on {node.name}", lambda: running(f"{name}-{node.name}"), 20)
 

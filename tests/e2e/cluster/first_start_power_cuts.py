@@ -26,8 +26,8 @@ cluster.data = DISK / "skiff"
 cluster.kubeconfig, cluster.state = cluster.data / "kubeconfig", harness.state_dir(cluster.data)
 
 
-def run(*words):
-    subprocess.run(words, check=True, capture_output=True)
+def run(*args):
+    subprocess.run(args, check=True, capture_output=True)
 
 
 def unmount():

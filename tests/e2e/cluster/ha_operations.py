@@ -15,14 +15,14 @@ harness.fetch_kubectl()
 harness.enter_namespace()
 
 MAPS = "/api/v1/namespaces/default/configmaps"
-CALM = "Nothing needs attention"
+HEALTHY = "Nothing needs attention"
 
 testbed = TestCluster(["--disable", "kubelet,network,proxy"])
 a, b, c = (testbed.servers[n] for n in "abc")
 
 
 def write(server, name, size=1):
-    return server.ask("POST", MAPS, {"metadata": {"name": name}, "data": {"k": "x" * size}})[0] == 201
+    return server.request("POST", MAPS, {"metadata": {"name": name}, "data": {"k": "x" * size}})[0] == 201
 
 
 def status(at):
@@ -33,8 +33,8 @@ def wait_for_status(at, *patterns):
     """Returns the first status that matches all patterns."""
 
     def matches():
-        shown = status(at)
-        return all(re.search(pattern, shown) for pattern in patterns) and shown
+        output = status(at)
+        return all(re.search(pattern, output) for pattern in patterns) and output
 
     return wait_for(f"{patterns} in the status of {at.name}", matches)
 
@@ -43,7 +43,7 @@ def join(*servers):
     token = testbed.command("token", "create").stdout.strip()
     for server in servers:
         server.start("--server", f"https://{a.ip}:6443", "--token", token)
-    testbed.whole()
+    testbed.wait_for_voters()
 
 
 def three_servers_start():
@@ -66,8 +66,8 @@ def a_full_disk_is_reported_by_every_server():
     wait_for("/readyz fails", lambda: c.get("/readyz")[0] == 500)
     check(c.get("/livez")[0] == 200, "/livez fails")
     for server in (a, c):
-        shown = wait_for_status(server, "! server c is unhealthy: .*the disk is full")
-        check(CALM not in shown, shown)
+        output = wait_for_status(server, "! server c is unhealthy: .*the disk is full")
+        check(HEALTHY not in output, output)
     (c.data / "filler").unlink()
     wait_for("/readyz recovers", lambda: c.get("/readyz")[0] == 200)
     wait_for("the warning ends", lambda: "unhealthy" not in status(a))
@@ -118,7 +118,7 @@ def a_database_that_lacks_a_row_is_repaired():
     delete_row(b)
     b.begin()
     check_repaired(b, ["1"])
-    testbed.whole()
+    testbed.wait_for_voters()
 
 
 def the_database_of_another_cluster_is_repaired():
@@ -130,7 +130,7 @@ def the_database_of_another_cluster_is_repaired():
     b.start()
     connection = b.connect(10)
     for i in range(revision):
-        b.ask("POST", MAPS, {"metadata": {"name": f"foreign-{i}"}}, connection=connection)
+        b.request("POST", MAPS, {"metadata": {"name": f"foreign-{i}"}}, connection=connection)
     b.stop()
     shutil.copy(b.data / "state.db", own)
     b.wipe()
@@ -138,7 +138,7 @@ def the_database_of_another_cluster_is_repaired():
     b.begin()
     check_repaired(b, ["1", "2"])
     check("differ from the majority" in b.tail(50), "the database was not compared")
-    testbed.whole()
+    testbed.wait_for_voters()
 
 
 def two_damaged_servers_wait_for_the_intact_one():
@@ -155,7 +155,7 @@ def two_damaged_servers_wait_for_the_intact_one():
     check_repaired(b, ["1", "2", "3"])
     check_repaired(c, [])
     check_repaired(a, [])
-    testbed.whole()
+    testbed.wait_for_voters()
 
 
 def a_reset_beside_running_servers_is_reported():
@@ -185,8 +185,8 @@ def a_snapshot_of_three_servers_is_restored():
     for server in (b, c):
         server.kill()
         server.wipe()
-    shown = wait_for_status(a, "NO QUORUM", "! server b is unhealthy", "! server c is unhealthy")
-    check("skiff server remove" not in shown, shown)
+    output = wait_for_status(a, "NO QUORUM", "! server b is unhealthy", "! server c is unhealthy")
+    check("skiff server remove" not in output, output)
     a.kill()
     testbed.command("snapshot", "save", str(a.data / "snapshots" / "skiff-20260101T000000Z-r1.snapshot"))
     (a.data / "state.db").unlink()

@@ -172,9 +172,9 @@ def what_cannot_be_undone():
         (("undo", "configmap/settings", "--steps", "0"), "1 or more"),
         (("undo", "configmap/settings", "--before-revision", "1"), "expected a revision"),
     ]
-    for words, expected in rows:
-        done = skiff(*words, ok=False)
-        check(done.returncode == 1 and re.search(expected, done.stderr), f"{words}: {done.stderr}")
+    for args, expected in rows:
+        done = skiff(*args, ok=False)
+        check(done.returncode == 1 and re.search(expected, done.stderr), f"{args}: {done.stderr}")
 
 
 def undo_of_a_namespace():
@@ -215,34 +215,34 @@ class Counter:
     """A ConfigMap with one value."""
 
     def __init__(self, name, first, *more):
-        self.words = ["configmap/" + name, "-n", "walk"]
+        self.args = ["configmap/" + name, "-n", "walk"]
         cluster.kubectl("create", "namespace", "walk", ok=False)
         cluster.kubectl("-n", "walk", "create", "configmap", name, "--from-literal=n=" + first)
         self.set(*more)
 
     def set(self, *values):
         for value in values:
-            cluster.kubectl("patch", *self.words, "-p", json.dumps({"data": {"n": value}}))
+            cluster.kubectl("patch", *self.args, "-p", json.dumps({"data": {"n": value}}))
 
     def undo(self, *flags):
-        skiff("undo", *self.words, *flags)
-        return cluster.json("get", *self.words)["data"]["n"]
+        skiff("undo", *self.args, *flags)
+        return cluster.json("get", *self.args)["data"]["n"]
 
     def changes(self, *flags):
-        return json.loads(skiff("history", *self.words, "-o", "json", *flags).stdout)
+        return json.loads(skiff("history", *self.args, "-o", "json", *flags).stdout)
 
 
 def undo_walks_back():
     counter = Counter("walked", *"ababc")
     check([counter.undo(), counter.undo()] == ["b", "a"], "a second undo does not go further back")
     counter.set("d")
-    cluster.kubectl("delete", *counter.words)
+    cluster.kubectl("delete", *counter.args)
     check([counter.undo() for _ in range(4)] == list("daba"), "a change or a deletion after an undo")
-    check("is as it was created" in skiff("undo", *counter.words, ok=False).stderr, "there is more to undo")
+    check("is as it was created" in skiff("undo", *counter.args, ok=False).stderr, "there is more to undo")
     last = str(counter.changes()[4]["revision"])
     check(counter.undo("--to-revision", last) == "c", "--to-revision does not restore what history shows")
-    check("--before-revision" in skiff("undo", *counter.words, "--to-revision", last).stdout, "no hint")
-    check("as far as --steps 4" in skiff("undo", *counter.words, "--steps", "5", ok=False).stderr, "too many steps")
+    check("--before-revision" in skiff("undo", *counter.args, "--to-revision", last).stdout, "no hint")
+    check("as far as --steps 4" in skiff("undo", *counter.args, "--steps", "5", ok=False).stderr, "too many steps")
     check(counter.undo("--steps", "2") == "a" and counter.undo() == "b", "--steps")
     check(counter.undo("--before-revision", last) == "b", "--before-revision")
 
@@ -253,15 +253,15 @@ def undo_and_history_take_times():
     check([c["object"]["data"]["n"] for c in counter.changes("--since", times[2])] == ["c", "d"], "--since")
     check(len(counter.changes("--since", "1h")) == 4, "--since with an age")
     check(counter.undo("--to", "0s") == "d" and counter.undo("--to", times[2]) == "c", "--to")
-    shown = re.findall(r"^revision \d+  (\S+ \S+)", skiff("history", *counter.words).stdout, re.M)[-1]
-    check(counter.undo("--to", shown) == "c", "the time that history shows does not include its change")
+    text = re.findall(r"^revision \d+  (\S+ \S+)", skiff("history", *counter.args).stdout, re.M)[-1]
+    check(counter.undo("--to", text) == "c", "the time that history shows does not include its change")
     cluster.kubectl("-n", "walk", "create", "configmap", "later")
-    said = skiff("undo", "-n", "walk", "--to", times[1]).stdout
-    check("configmap/later deleted" in said and "warning" not in said, said)
+    output = skiff("undo", "-n", "walk", "--to", times[1]).stdout
+    check("configmap/later deleted" in output and "warning" not in output, output)
     check(counter.undo() == "a", "an undo does not continue where that of the namespace ended")
     cluster.kubectl("delete", "namespace", "walk")
     skiff("undo", "namespace", "walk", "--to", times[3])
-    check(cluster.json("get", *counter.words)["data"]["n"] == "d", "--to for a deleted namespace")
+    check(cluster.json("get", *counter.args)["data"]["n"] == "d", "--to for a deleted namespace")
 
 
 def history_of_the_cluster():
@@ -288,18 +288,18 @@ def races_are_refused():
     """Of two undos at once one may win; neither may overwrite what it has not seen."""
     cluster.kubectl("-n", "shop", "create", "configmap", "raced", "--from-literal=n=0")
     cluster.kubectl("-n", "shop", "patch", "configmap", "raced", "-p", '{"data":{"n":"1"}}')
-    words = [cluster.skiff, "undo", "configmap", "raced", "-n", "shop", "--data-dir", str(cluster.data)]
-    both = [subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) for _ in range(8)]
-    told = [p.communicate(timeout=30) + (p.returncode,) for p in both]
-    for out, err, code in told:
+    args = [cluster.skiff, "undo", "configmap", "raced", "-n", "shop", "--data-dir", str(cluster.data)]
+    both = [subprocess.Popen(args, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) for _ in range(8)]
+    results = [p.communicate(timeout=30) + (p.returncode,) for p in both]
+    for out, err, code in results:
         check((code == 0) or ("modified concurrently" in err) or ("is as it was created" in err), err)
     written = [
         c
         for c in json.loads(skiff("history", "configmap", "raced", "-n", "shop", "-o", "json", "--limit", "0").stdout)
         if "skiff-undo" in c["author"]
     ]
-    restored = sum(1 for out, _, code in told if code == 0 and "restored" in out)
-    check(len(written) == restored == 1, f"{len(written)} undos written, {restored} told so")
+    restored = sum(1 for out, _, code in results if code == 0 and "restored" in out)
+    check(len(written) == restored == 1, f"{len(written)} undos written, {restored} reported")
 
 
 def snapshots():
@@ -465,8 +465,8 @@ def a_fork_does_not_call_the_original():
             process.stdout.readline()
             kubeconfig = process.stdout.readline().split()[2]
 
-            def run(*words, stdin=None):
-                return cluster.kubectl("--kubeconfig", kubeconfig, *words, ok=False, stdin=stdin, seconds=60)
+            def run(*args, stdin=None):
+                return cluster.kubectl("--kubeconfig", kubeconfig, *args, ok=False, stdin=stdin, seconds=60)
 
             wait_for("the fork", lambda: run("get", "--raw=/readyz").stdout == "ok")
             limits = {"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "l"}, "spec": {"limits": []}}
@@ -481,8 +481,10 @@ def a_fork_does_not_call_the_original():
             check(not select.select([listener], [], [], 0)[0], "the fork has connected to the original's addresses")
         finally:
             process.send_signal(signal.SIGINT)
-            said = process.communicate(timeout=20)[1]
-    check("check.example.com" in said and "v1.remote.example.com" in said, "the fork did not announce it: " + said)
+            output = process.communicate(timeout=20)[1]
+    check(
+        "check.example.com" in output and "v1.remote.example.com" in output, "the fork did not announce it: " + output
+    )
 
 
 def sealed_snapshots():
@@ -512,22 +514,22 @@ def sealed_snapshots():
     skiff("snapshot", "save", "s3://backups/home", "--passphrase-file", PASSPHRASE, *seen["s3"].flags)
 
 
-def age(*words):
+def age(*args):
     """Runs age, which takes passphrases from a terminal only."""
     pid, terminal = pty.fork()
     if pid == 0:
-        os.execvp("age", ["age", *words])
-    said = b""
+        os.execvp("age", ["age", *args])
+    output = b""
     while True:
         try:
-            said += os.read(terminal, 1000)
+            output += os.read(terminal, 1000)
         except OSError:  # it has ended
             break
-        if said.endswith(b": "):
+        if output.endswith(b": "):
             os.write(terminal, open(PASSPHRASE, "rb").read())
-            said = b""
+            output = b""
     os.close(terminal)
-    check(os.waitpid(pid, 0)[1] == 0, said.decode())
+    check(os.waitpid(pid, 0)[1] == 0, output.decode())
 
 
 def a_backup_does_not_need_skiff():

@@ -40,8 +40,8 @@ WATCHABLE = {
 }
 
 
-def get(*words):
-    return json.loads(a.kubectl("get", *words, "-o", "json").stdout)
+def get(*args):
+    return json.loads(a.kubectl("get", *args, "-o", "json").stdout)
 
 
 def node_ready():

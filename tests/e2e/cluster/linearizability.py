@@ -174,8 +174,8 @@ class RaftCluster(TestCluster):
         """Writes more than the log retains, so that the follower needs a snapshot."""
         follower.kill()
         for _ in range(30):
-            leader.ask("POST", MAPS, {"metadata": {"name": "filler"}, "data": {"v": os.urandom(450_000).hex()}})
-            leader.ask("DELETE", MAPS + "/filler")
+            leader.request("POST", MAPS, {"metadata": {"name": "filler"}, "data": {"v": os.urandom(450_000).hex()}})
+            leader.request("DELETE", MAPS + "/filler")
         follower.begin()
 
     def common_faults(self, leader, follower):
@@ -292,7 +292,7 @@ class Histories:
         cluster.await_recovery()
         wait_for(
             "the namespace",
-            lambda: cluster.all[0].ask("POST", "/api/v1/namespaces", {"metadata": {"name": "history"}})[0]
+            lambda: cluster.all[0].request("POST", "/api/v1/namespaces", {"metadata": {"name": "history"}})[0]
             in (201, 409),
         )
         cluster.await_reads()

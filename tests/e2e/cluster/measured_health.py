@@ -32,12 +32,12 @@ def status(*flags):
 
 
 def wait_until_green(what):
-    shown = []
+    output = []
     try:
-        wait_for(what, lambda: shown.append(status()) or GREEN in shown[-1], 60, 0.2)
+        wait_for(what, lambda: output.append(status()) or GREEN in output[-1], 60, 0.2)
     except harness.Failure as failure:
-        raise harness.Failure(f"{failure}\n{shown[-1:]}")
-    return shown[-1]
+        raise harness.Failure(f"{failure}\n{output[-1:]}")
+    return output[-1]
 
 
 def join(agent):
@@ -49,8 +49,8 @@ def apply(*objects):
     a.kubectl("apply", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
 
 
-def get(*words):
-    return json.loads(a.kubectl("get", *words, "-o", "json").stdout)
+def get(*args):
+    return json.loads(a.kubectl("get", *args, "-o", "json").stdout)
 
 
 def networking(kind, name, spec, namespace="default"):
@@ -167,8 +167,8 @@ def a_healthy_cluster_is_green_despite_network_policies():
     ]
 
     def all_pass():
-        shown = testbed.command("check", "network", ok=False).stdout
-        return all(re.search(f"^ok .*node {node} {text}$", shown, re.M) for node in "ab" for text in wanted)
+        output = testbed.command("check", "network", ok=False).stdout
+        return all(re.search(f"^ok .*node {node} {text}$", output, re.M) for node in "ab" for text in wanted)
 
     wait_for("every probe", all_pass, 60, 0.2)
     wait_until_green("a green status")
@@ -184,9 +184,9 @@ def every_fault_is_reported_until_it_is_repaired():
         with fault:
             # A loaded machine can fail other probes too within the short timeout, which may change the wording.
             def reported():
-                shown = status("--probe-timeout", "1s")
-                check(GREEN not in shown, f"green although {name}")
-                return re.search("^! .*node " + warning, shown, re.M)
+                output = status("--probe-timeout", "1s")
+                check(GREEN not in output, f"green although {name}")
+                return re.search("^! .*node " + warning, output, re.M)
 
             wait_for(name, reported)
         wait_until_green(f"the repair of: {name}")
@@ -220,20 +220,20 @@ def test_pods_are_authorized_and_bounded():
 
     def readers_status():
         command = ["ip", "netns", "exec", a.space, SKIFF, "status", "--kubeconfig", str(kubeconfig)]
-        shown = subprocess.run(command, capture_output=True, text=True).stdout
-        check(GREEN not in shown, shown)
-        return "? node b was not tested" in shown and "! node b" not in shown
+        output = subprocess.run(command, capture_output=True, text=True).stdout
+        check(GREEN not in output, output)
+        return "? node b was not tested" in output and "! node b" not in output
 
     wait_for("a status that admits what it could not test", readers_status)
     for header in ([], ["-H", "Authorization: Bearer " + token.strip()]):
         url = f"https://{b.ip}:10250/test-pods"
         code = run("curl", "-skX", "POST", "-o", "/dev/null", "-w", "%{http_code}", *header, url).stdout
         check(code == ("403" if header else "401"), code)
-    answers = [a.ask("POST", path, timeout=60) for _ in range(17)]
-    check([answer[0] for answer in answers] == [200] * 16 + [429], str(answers[-2:]))
+    responses = [a.request("POST", path, timeout=60) for _ in range(17)]
+    check([response[0] for response in responses] == [200] * 16 + [429], str(responses[-2:]))
     check("? node b was not tested: too many" in status(), "no note about the limit")
-    first = f"{path}/{json.loads(answers[0][2])['id']}"
-    check(a.ask("POST", first, {"probes": [{"kind": "tcpEcho"}]})[0] == 400, "an invalid request was accepted")
+    first = f"{path}/{json.loads(responses[0][2])['id']}"
+    check(a.request("POST", first, {"probes": [{"kind": "tcpEcho"}]})[0] == 400, "an invalid request was accepted")
     b.kill()
     join(b)
     wait_for("the removal of abandoned test pods", lambda: not harness.shims_of(b.state), 60)
@@ -276,15 +276,15 @@ def a_gateway_is_not_programmed_if_its_port_is_taken():
 
 def an_agent_behind_nat_is_no_alarm():
     join(c)
-    shown = wait_until_green("a green status")
-    check("Note: node c is behind NAT" in shown, shown)
+    output = wait_until_green("a green status")
+    check("Note: node c is behind NAT" in output, output)
     own = testbed.command("status", at="c").stdout
     check(GREEN not in own and "run skiff status on a server" in own, own)
 
 
 def check_starts_a_container_and_removes_it():
-    shown = testbed.command("check", ok=False).stdout
-    check(re.search("^ok +container: started", shown, re.M), shown)
+    output = testbed.command("check", ok=False).stdout
+    check(re.search("^ok +container: started", output, re.M), output)
     left = list(pathlib.Path("/run").glob("skiff-check*"))  # other tests run the command too
     wait_for(f"the removal of {left}", lambda: not any(path.exists() for path in left))
     # Every other requirement is met.

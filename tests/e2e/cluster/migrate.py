@@ -37,8 +37,8 @@ GENERATED = ("apiserver-", "kube-controller-manager", f"{SERVER}.node-password.k
 
 
 def migrate(*flags, source=k3s, data=work / "scratch", ok=True):
-    words = ["migrate", "--from", source, "--data-dir", data, "--config", f"{data}.yaml", *flags]
-    done = cluster.skiff_command(*map(str, words), ok=ok, timeout=120)
+    args = ["migrate", "--from", source, "--data-dir", data, "--config", f"{data}.yaml", *flags]
+    done = cluster.skiff_command(*map(str, args), ok=ok, timeout=120)
     check(done.returncode in (0, 1), f"exit code {done.returncode}: {done.stderr}")
     return done
 
@@ -263,8 +263,8 @@ def interrupt_each_rename(root, data):
 
     def migrate_with(fault):
         strace = ["strace", "-o", "/dev/null", "-e", "trace=rename", "-e", f"inject=rename:{fault}"]
-        words = [cluster.skiff, "migrate", "--from", root, "--data-dir", data, "--config", f"{data}.yaml"]
-        return subprocess.run([*strace, *words], capture_output=True, timeout=120).returncode
+        args = [cluster.skiff, "migrate", "--from", root, "--data-dir", data, "--config", f"{data}.yaml"]
+        return subprocess.run([*strace, *args], capture_output=True, timeout=120).returncode
 
     migrate(source=root, data=data)
     whole = sorted(data.rglob("*"))
@@ -335,8 +335,8 @@ def a_legacy_token_is_revoked_through_its_secret():
     def accepted(*audiences):
         spec = {"token": recorded["tokens"][0], "audiences": audiences}
         review = json.dumps({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec})
-        answer = cluster.kubectl("create", "-o", "json", "-f", "-", stdin=review).stdout
-        return json.loads(answer)["status"].get("authenticated", False)
+        response = cluster.kubectl("create", "-o", "json", "-f", "-", stdin=review).stdout
+        return json.loads(response)["status"].get("authenticated", False)
 
     check(accepted() and not accepted("vault"), "only the API server is its audience")
     cluster.kubectl("label", "secret", "robot-token", "kubernetes.io/legacy-token-invalid-since=2026-01-01")
@@ -412,11 +412,11 @@ def damaged_datastores_are_refused():
     damaged.write_bytes((work / "copy/state.db").read_bytes()[:100_000])
     refused("failed to read the datastore", "--datastore", damaged)
     # With a correct checksum, so that the page headers and elements are parsed. migrate() checks the exit code.
-    dice = random.Random(1)
+    rng = random.Random(1)
     for _ in range(40):
         content = bytearray(whole[:-32])
         for _ in range(20):
-            content[dice.randrange(2, len(content) // 4096) * 4096 + dice.randrange(8, 48)] = dice.randrange(256)
+            content[rng.randrange(2, len(content) // 4096) * 4096 + rng.randrange(8, 48)] = rng.randrange(256)
         damaged.write_bytes(content + hashlib.sha256(content).digest())
         migrate("--datastore", damaged, "--dry-run", ok=False)
 

@@ -20,7 +20,7 @@ reports = {}
 
 
 def kubectl(arguments):
-    return first.types(f"kubectl --kubeconfig /var/lib/skiff/kubeconfig {arguments}")
+    return first.shell(f"kubectl --kubeconfig /var/lib/skiff/kubeconfig {arguments}")
 
 
 def node(name):
@@ -31,23 +31,23 @@ def migrate(machine, flags=""):
     """Returns the command that the report ends with."""
     (machine.path(K3S) / "agent/images").mkdir()
     harness.docker_archive(machine.path(K3S) / "agent/images/busybox.tar", "local/busybox:1", ["sh"])
-    reports[machine] = machine.types(f"skiff migrate {flags}")
+    reports[machine] = machine.shell(f"skiff migrate {flags}")
     return reports[machine].split("To start skiff, run: ")[1].strip()
 
 
 def join(machine, command, name):
     flags = re.search(rf"^  {name}(?: \(server\))?, with (.*)", reports[first], re.M)[1]
-    machine.types(f"{command} {flags}".replace("--server URL --token TOKEN", join_flags()))
+    machine.shell(f"{command} {flags}".replace("--server URL --token TOKEN", join_flags()))
 
 
 def join_flags():
-    token = re.search(r"skiff10::\S+", first.types("skiff token create"))[0]
+    token = re.search(r"skiff10::\S+", first.shell("skiff token create"))[0]
     return f"--server https://{first.ip}:6443 --token {token}"
 
 
 def move_node(machine, name):
     before = node(name)
-    machine.types("hostname renamed")
+    machine.shell("hostname renamed")
     join(machine, migrate(machine, "--node-only"), name)
     wait_for("its kubelet", lambda: "+skiff" in node(name)["status"]["nodeInfo"]["kubeletVersion"], 60)
     after = node(name)
@@ -59,20 +59,20 @@ def the_first_server_is_imported():
     arguments = "server --server https://box:6443 --node-label rack=2"
     k3s_data.insert_node(first.path(K3S) / "server/db/state.db", "second", 2, arguments, "v1.34.1+k3s1")
     wants = "/etc/systemd/system/multi-user.target.wants"
-    report = first.types(f"mkdir {wants}; touch {wants}/k3s.service; skiff migrate --dry-run; rm -r {wants}")
+    report = first.shell(f"mkdir {wants}; touch {wants}/k3s.service; skiff migrate --dry-run; rm -r {wants}")
     check("systemctl disable k3s," in report, report)
-    first.types(migrate(first) + " -- --cluster-init")
+    first.shell(migrate(first) + " -- --cluster-init")
 
 
 def another_machine_cannot_take_the_name_of_an_imported_node():
     """Neither with only a token, nor with the certificate of another node as well."""
     for name in AGENT, "second":
-        told = third.types(f"command skiff agent -d /run/{name} --node-name {name} {join_flags()} 2>&1 || true")
-        check("belongs to another machine" in told, told)
+        output = third.shell(f"command skiff agent -d /run/{name} --node-name {name} {join_flags()} 2>&1 || true")
+        check("belongs to another machine" in output, output)
     k3s_data.make_agent(third.home / "k3s", tls, "second")
-    third.types(f"skiff migrate --from k3s -d /run/other --config other.yaml --node-name {AGENT}")
-    told = third.types(f"command skiff agent -d /run/other {join_flags()} 2>&1 || true")
-    check("may only request certificates for system:node:second" in told, told)
+    third.shell(f"skiff migrate --from k3s -d /run/other --config other.yaml --node-name {AGENT}")
+    output = third.shell(f"command skiff agent -d /run/other {join_flags()} 2>&1 || true")
+    check("may only request certificates for system:node:second" in output, output)
 
 
 def an_agent_joins_with_its_name_and_volume():
@@ -89,9 +89,9 @@ def an_agent_joins_with_its_name_and_volume():
 
 def its_name_is_bound_to_its_new_key():
     """So it can join again with a token, as after a rotation of the CA."""
-    agent.types("systemctl stop skiff; cd /var/lib/skiff; rm kubeconfig pki/node.crt pki/imported-node.*")
-    agent.types("systemctl start skiff")
-    wait_for("a new certificate", lambda: agent.types("find /var/lib/skiff/pki -name node.crt"), 60)
+    agent.shell("systemctl stop skiff; cd /var/lib/skiff; rm kubeconfig pki/node.crt pki/imported-node.*")
+    agent.shell("systemctl start skiff")
+    wait_for("a new certificate", lambda: agent.shell("find /var/lib/skiff/pki -name node.crt"), 60)
 
 
 def a_server_of_k3s_and_a_new_one_join():
@@ -101,25 +101,25 @@ def a_server_of_k3s_and_a_new_one_join():
     join(third, "skiff install -- --server URL --token TOKEN", "second")
 
     def voters():
-        servers = json.loads(first.types("skiff status -o json || true"))["servers"]
+        servers = json.loads(first.shell("skiff status -o json || true"))["servers"]
         return [s["healthy"] and s["role"] in ("voter", "leader") for s in servers] == [True] * 3
 
     wait_for("three voters", voters, 60)
 
 
 def the_new_servers_accept_the_old_credentials_without_the_first():
-    first.types("systemctl stop skiff")
+    first.shell("systemctl stop skiff")
     for machine in second, third:
         client = f"kubectl --server https://{machine.ip}:6443 --certificate-authority {tls}/server-ca.crt"
         admin = f"{client} --client-certificate {tls}/client-admin.crt --client-key {tls}/client-admin.key"
         write = f"{admin} label --overwrite secret password via={machine.ip} -o yaml || true"
-        wait_for("a write", lambda: "Y2FuYXJ5LTdmM2E=" in machine.types(write), 60)
+        wait_for("a write", lambda: "Y2FuYXJ5LTdmM2E=" in machine.shell(write), 60)
         for token in recorded["tokens"]:
-            check("reader" in machine.types(f"{client} --token {token.strip()} get pods"), "the pods")
+            check("reader" in machine.shell(f"{client} --token {token.strip()} get pods"), "the pods")
 
 
 def a_node_can_go_back_to_k3s():
-    agent.types(f"skiff uninstall --yes; test ! -L /var/lib/kubelet; grep -r 21 {K3S}/storage; skiff migrate --dry-run")
+    agent.shell(f"skiff uninstall --yes; test ! -L /var/lib/kubelet; grep -r 21 {K3S}/storage; skiff migrate --dry-run")
 
 
 STEPS = [

@@ -96,7 +96,7 @@ def cut_power(agent):
     harness.remove_files(agent.state, agent.state)
     run("ip", "link", "del", agent.link)
     run("ip", "netns", "del", agent.space)
-    agent.plug_in(agent.space)
+    agent.attach_network(agent.space)
 
 
 def agents_boot_before_the_server():

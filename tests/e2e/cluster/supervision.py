@@ -35,7 +35,7 @@ def get(path):
 
 
 def create(path, name, **fields):
-    status, _, body = a.ask("POST", path, {"metadata": {"name": name}, **fields}, timeout=30)
+    status, _, body = a.request("POST", path, {"metadata": {"name": name}, **fields}, timeout=30)
     check(status == 201, body)
 
 
@@ -164,8 +164,8 @@ def runtime_recovers_a_lost_exit():
     pods_kept_running()
 
 
-def reaches(source, *words):
-    return subprocess.run([*source, "curl", "-sfm2", "--noproxy", "*", *words], capture_output=True).returncode == 0
+def reaches(source, *args):
+    return subprocess.run([*source, "curl", "-sfm2", "--noproxy", "*", *args], capture_output=True).returncode == 0
 
 
 def expose(name):
@@ -197,7 +197,9 @@ def quarantined_policy_allows_nothing():
         "metadata": {"name": "fatal"},
         "spec": {"podSelector": {"matchLabels": {"app": "on-a"}}, "ingress": [{}]},
     }
-    crash_twice(a, "crash:network-policy:rules:fatal", lambda: a.ask("POST", NETWORKING + "networkpolicies", allow_all))
+    crash_twice(
+        a, "crash:network-policy:rules:fatal", lambda: a.request("POST", NETWORKING + "networkpolicies", allow_all)
+    )
     a.start(seconds=SLOW)
     check("networkpolicies.networking.k8s.io default/fatal is quarantined" in status(), status())
     wait_for("isolation", lambda: not reaches(on_b, address), SLOW)
@@ -238,8 +240,8 @@ s.sendto(b"\0\1\1\0\0\1\0\0\0\0\0\0\3web\7default\3svc\7cluster\5local\0\0\1\0\1
 assert socket.inet_aton(sys.argv[1]) in s.recv(512)"""
     for node in (a, b):
 
-        def succeeds(*words):
-            return subprocess.run(["ip", "netns", "exec", node.space, *words], capture_output=True).returncode == 0
+        def succeeds(*args):
+            return subprocess.run(["ip", "netns", "exec", node.space, *args], capture_output=True).returncode == 0
 
         wait_for(
             f"the Service from {node.name}",
@@ -273,7 +275,7 @@ def conflict_with_a_controller_is_limited():
     connection = a.connect(30)
 
     def revert():
-        a.ask("DELETE", path, connection=connection)
+        a.request("DELETE", path, connection=connection)
         return "the same change is written repeatedly" in log_of(a)
 
     wait_for("the rate limit", revert, SLOW, 0.01)
@@ -291,7 +293,7 @@ def crash_twice(node, fault, trigger, *flags):
 
 def crashing_objects_are_quarantined():
     def trigger():
-        a.ask(
+        a.request(
             "POST",
             APPS + "deployments",
             {
@@ -337,7 +339,7 @@ def quarantine_in_the_scheduler():
     _, stack = crash_twice(
         a,
         "overflow:scheduler:scheduling:deep",
-        lambda: a.ask("POST", CORE + "pods", {"metadata": {"name": "deep"}, "spec": pod_spec()}),
+        lambda: a.request("POST", CORE + "pods", {"metadata": {"name": "deep"}, "spec": pod_spec()}),
     )
     check("inject_stack_overflow" in stack, stack)
     a.start(seconds=SLOW)
@@ -372,7 +374,7 @@ def many_crashing_objects_are_quarantined_together():
     )
     deploy("elsewhere")
     wait_available("elsewhere")
-    a.ask("DELETE", pods)
+    a.request("DELETE", pods)
     wait_for("the release", lambda: "quarantined" not in status(), SLOW)
     create(pods, "healthy", spec=pod_spec())
     wait_for("scheduling", lambda: get(pods + "/healthy")["spec"].get("nodeName"), SLOW)
@@ -453,8 +455,8 @@ def watchdog_of_workers():
     )
     wait_for("the CRD", lambda: get("/apis/example.com/v1/slows"), SLOW)
     slow = {"apiVersion": "example.com/v1", "kind": "Slow", "metadata": {"name": "a"}, "a": [99_999] * 100_000}
-    answer = a.ask("POST", "/apis/example.com/v1/slows", slow, timeout=SLOW)
-    check(answer[0] == 413 and "too much CPU time" in str(answer[2]), str(answer)[:300])
+    response = a.request("POST", "/apis/example.com/v1/slows", slow, timeout=SLOW)
+    check(response[0] == 413 and "too much CPU time" in str(response[2]), str(response)[:300])
     check("cause: watchdog: a worker thread is too slow" in log_of(a), "the stack was not logged")
     create("/apis/example.com/v1/slows", "b", apiVersion="example.com/v1", kind="Slow", a=[1])
     for fault, cause in (("overflow", "Segmentation fault"), ("sleep", "watchdog: a worker thread stalled")):

@@ -28,34 +28,34 @@ spec: {selector: {app: web}, ports: [{port: 80}]}
 """
 
 
-def kubectl(*words, **more):
-    return cluster.kubectl("-n", "app", *words, **more)
+def kubectl(*args, **more):
+    return cluster.kubectl("-n", "app", *args, **more)
 
 
 def get(name):
     return json.loads(kubectl("get", name, "-o", "json", "--show-managed-fields", "--ignore-not-found").stdout or "{}")
 
 
-def undo(*words):
-    return cluster.skiff_command("undo", *words, "-n", "app", "--data-dir", str(cluster.data)).stdout
+def undo(*args):
+    return cluster.skiff_command("undo", *args, "-n", "app", "--data-dir", str(cluster.data)).stdout
 
 
-def helm(*words):
+def helm(*args):
     done = subprocess.run(
-        [harness.tools_dir() / "helm", "--kubeconfig", cluster.kubeconfig, "-n", "app", *words],
+        [harness.tools_dir() / "helm", "--kubeconfig", cluster.kubeconfig, "-n", "app", *args],
         capture_output=True,
         text=True,
         timeout=120,
     )
-    check(done.returncode == 0, f"helm {words}: {done.stderr}")
+    check(done.returncode == 0, f"helm {args}: {done.stderr}")
 
 
 def image():
     return get("deployment/web")["spec"]["template"]["spec"]["containers"][0]["image"]
 
 
-def delete(*words):
-    kubectl("delete", *words, "--timeout=60s")
+def delete(*args):
+    kubectl("delete", *args, "--timeout=60s")
 
 
 def apply(kind, name, owner=None, **fields):
@@ -119,10 +119,10 @@ def dependents_come_back_with_their_owner():
     for cascade in "background", "foreground", "orphan":
         delete("configmap/top", "--cascade=" + cascade)
         wait_for("the garbage collector", lambda: cascade == "orphan" or not get("secret/leaf"))
-        said = undo("configmap/top")
+        output = undo("configmap/top")
         check(
             is_owner("configmap/top", "configmap/middle") and is_owner("configmap/middle", "secret/leaf"),
-            f"{cascade}: {said}",
+            f"{cascade}: {output}",
         )
     apply("Secret", "leaf", data={"word": "YQ=="})
     check("ownerReferences" not in get("secret/leaf")["metadata"], "the applied owner reference has lost its manager")
@@ -132,12 +132,13 @@ def a_garbage_collected_object_is_restored():
     apply("Secret", "collected", "configmap/top", data={"word": "YQ=="})
     delete("configmap/top")
     wait_for("the garbage collector", lambda: not get("secret/collected") and not get("configmap/middle"))
-    said = undo("secret/collected")
+    output = undo("secret/collected")
     check(
-        "secret/collected recreated" in said and "no longer owned by configmap/top, which does not exist" in said, said
+        "secret/collected recreated" in output and "no longer owned by configmap/top, which does not exist" in output,
+        output,
     )
-    said = undo("configmap/top")
-    check(is_owner("configmap/top", "secret/collected"), said)
+    output = undo("configmap/top")
+    check(is_owner("configmap/top", "secret/collected"), output)
 
 
 def every_object_is_restored_or_named():
@@ -161,11 +162,11 @@ def every_object_is_restored_or_named():
     before = objects()
     delete("namespace", "app")
     wait_for("the garbage collector", lambda: not get("clusterrole/of-app"))
-    said = undo("namespace", "app")
+    output = undo("namespace", "app")
     wait_for("a new token", lambda: get("secret/token")["data"]["token"] != token)
-    unnamed = [name for name in before - objects() if name.split("/")[1] not in said]
-    check(not unnamed and "left to their controllers: " in said, f"{unnamed}: {said}")
-    check(get("endpoints/external")["subsets"] and is_owner("namespace/app", "clusterrole/of-app"), said)
+    unnamed = [name for name in before - objects() if name.split("/")[1] not in output]
+    check(not unnamed and "left to their controllers: " in output, f"{unnamed}: {output}")
+    check(get("endpoints/external")["subsets"] and is_owner("namespace/app", "clusterrole/of-app"), output)
 
 
 raise SystemExit(

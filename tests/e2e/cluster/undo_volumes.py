@@ -14,8 +14,8 @@ CLAIM_SPEC = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"stor
 MOUNT = {"volumeMounts": [{"name": "data", "mountPath": "/data"}]}
 
 
-def skiff(*words, ok=True):
-    return cluster.skiff_command(*words, "--data-dir", str(cluster.data), ok=ok)
+def skiff(*args, ok=True):
+    return cluster.skiff_command(*args, "--data-dir", str(cluster.data), ok=ok)
 
 
 def claim(name, namespace, **metadata):
@@ -126,13 +126,13 @@ def a_recreated_namespace_is_not_taken_for_the_old_one():
     cluster.kubectl("create", "service", "nodeport", "rival", "--tcp=80", "--node-port=30080")
     cluster.kubectl("create", "namespace", "app")
     cluster.apply(claim("files", "app"))
-    for words in (["-n", "app"], ["-n", "app", "pvc/files"]):
-        refused = skiff("undo", *words, "--to-revision", before, ok=False)
+    for args in (["-n", "app"], ["-n", "app", "pvc/files"]):
+        refused = skiff("undo", *args, "--to-revision", before, ok=False)
         check("persistentvolumeclaim/files cannot be restored" in refused.stderr, refused.stdout + refused.stderr)
     advised = skiff("undo", "namespace", "app", ok=False).stderr.split()[-2:]
     cluster.kubectl("delete", "namespace", "app", "--timeout=60s")
-    said = skiff("undo", "namespace", "app", *advised).stdout
-    check("job.batch/once is not recreated" in said and "service/web recreated" in said, said)
+    output = skiff("undo", "namespace", "app", *advised).stdout
+    check("job.batch/once is not recreated" in output and "service/web recreated" in output, output)
     check(shell("app", "files", "cat /data/row") == "files", "the claim has lost its data")
 
 
@@ -141,11 +141,11 @@ def deleting_a_claim_is_confirmed():
     before = revision()
     cluster.apply(claim("newer", "asking"))
     undo = [cluster.skiff, "undo", "-n", "asking", "--to-revision", before, "--data-dir", cluster.data]
-    code, shown = harness.on_terminal(undo, "\n")
-    check(code == 1 and "persistentvolumeclaim/newer" in shown and "[y/N]" in shown, shown)
+    code, output = harness.on_terminal(undo, "\n")
+    check(code == 1 and "persistentvolumeclaim/newer" in output and "[y/N]" in output, output)
     check("deletionTimestamp" not in cluster.json("-n", "asking", "get", "pvc", "newer")["metadata"], "it was deleted")
-    code, shown = harness.on_terminal(undo, "y\n")
-    check(code == 0 and "persistentvolumeclaim/newer deleted" in shown, shown)
+    code, output = harness.on_terminal(undo, "y\n")
+    check(code == 0 and "persistentvolumeclaim/newer deleted" in output, output)
 
 
 def an_incomplete_undo_is_refused():
@@ -170,7 +170,7 @@ def an_incomplete_undo_is_refused():
     cluster.kubectl("-n", "app", "get", "service/web", "widget/w")
 
 
-def admission_is_asked_before_anything_is_done():
+def admission_runs_before_any_change():
     def policy(name, resource, expression, reason):
         meta = {"apiVersion": "admissionregistration.k8s.io/v1", "metadata": {"name": name}}
         rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": [resource]}
@@ -297,7 +297,7 @@ raise SystemExit(
             a_recreated_namespace_is_not_taken_for_the_old_one,
             deleting_a_claim_is_confirmed,
             an_incomplete_undo_is_refused,
-            admission_is_asked_before_anything_is_done,
+            admission_runs_before_any_change,
             another_namespace_cannot_take_the_data,
             lost_data_is_reported_before_anything_is_done,
             disk_pressure_removes_retained_data,

@@ -19,8 +19,8 @@ OTHER_NODE, OUTSIDER = "10.77.0.253", "10.77.0.254"
 QUERY = struct.pack(">6H", 1, 0x100, 1, 0, 0, 0) + b"\x0akubernetes\x07default\x03svc\x07cluster\x05local\0\0\1\0\1"
 
 
-def get(*words):
-    return json.loads(a.kubectl("get", *words, "-o", "json").stdout)
+def get(*args):
+    return json.loads(a.kubectl("get", *args, "-o", "json").stdout)
 
 
 def create(kind, name, version="v1", metadata={}, **fields):

@@ -35,7 +35,7 @@ def refused(server, *flags):
 
 
 def write(method, path, body=None):
-    wait_for(f"{method} {path}", lambda: a.ask(method, path, body)[0] in (200, 201))
+    wait_for(f"{method} {path}", lambda: a.request(method, path, body)[0] in (200, 201))
 
 
 def wait_for_agent(minor):

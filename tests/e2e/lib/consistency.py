@@ -31,25 +31,25 @@ class Api:
         context = (
             ssl.create_default_context(cafile=str(server.data / "pki" / "ca.crt")) if token else server.testbed.tls()
         )
-        self.link = http.client.HTTPSConnection(server.ip, 6443, timeout=60, context=context)
-        self.link.connect()
+        self.connection = http.client.HTTPSConnection(server.ip, 6443, timeout=60, context=context)
+        self.connection.connect()
         self.name = server.name
         self.headers = {"Authorization": f"Bearer {token}"} if token else {}
         self.response = None
 
-    def ask(self, method, path, body=None, headers=()):
+    def request(self, method, path, body=None, headers=()):
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        self.link.request(
+        self.connection.request(
             method,
             path,
             None if body is None else json.dumps(body),
             {"Content-Type": kind, **self.headers, **dict(headers)},
         )
-        self.response = self.link.getresponse()
+        self.response = self.connection.getresponse()
         return self.response.status, json.loads(self.response.read())
 
     def expect(self, status, method, path, body=None, headers=()):
-        got, document = self.ask(method, path, body, headers)
+        got, document = self.request(method, path, body, headers)
         check(got == status, f"{method} {path} at {self.name}: {got}, not {status}: {document}")
         return document
 
@@ -81,15 +81,15 @@ class Checks:
 
     def at_once(self, requests):
         """Posts them concurrently, spread over the servers, and returns the sorted statuses."""
-        links = [Api(self.servers[n % 3]) for n in range(len(requests))]
-        start = threading.Barrier(len(links))
+        connections = [Api(self.servers[n % 3]) for n in range(len(requests))]
+        start = threading.Barrier(len(connections))
 
-        def post(link, request):
+        def post(connection, request):
             start.wait()
-            return link.ask("POST", *request)[0]
+            return connection.request("POST", *request)[0]
 
-        with concurrent.futures.ThreadPoolExecutor(len(links)) as pool:
-            return sorted(pool.map(post, links, requests))
+        with concurrent.futures.ThreadPoolExecutor(len(connections)) as pool:
+            return sorted(pool.map(post, connections, requests))
 
     def a_write_follows_one_on_another_server(self):
         first, second = self.pair()
@@ -141,7 +141,7 @@ class Checks:
             first.expect(201, "POST", space + "/resourcequotas", named("q", spec={"hard": {"secrets": "0"}}))
             second.expect(403, "POST", space + "/secrets", named("s"))
             first.expect(200, "DELETE", space)
-            status, document = second.ask("POST", space + "/configmaps", named("late"))
+            status, document = second.request("POST", space + "/configmaps", named("late"))
             check(status in (403, 404), f"an object was created in a deleted namespace: {status} {document}")
 
     def quotas_and_budgets_hold(self):
@@ -150,7 +150,7 @@ class Checks:
             space, budgets = f"/api/v1/namespaces/q{i}", f"/apis/policy/v1/namespaces/q{i}/poddisruptionbudgets"
             first.expect(201, "POST", "/api/v1/namespaces", named(f"q{i}"))
             first.expect(201, "POST", space + "/resourcequotas", named("q", spec={"hard": {"pods": "5"}}))
-            wait_for("the default account", lambda: first.ask("GET", space + "/serviceaccounts/default")[0] == 200)
+            wait_for("the default account", lambda: first.request("GET", space + "/serviceaccounts/default")[0] == 200)
             if i == 0:  # without it, the pods would be garbage collected
                 first.expect(201, "POST", "/api/v1/nodes", named("absent"))
             statuses = self.at_once([(space + "/pods", pod(f"p{n}")) for n in range(24)])
@@ -249,7 +249,7 @@ class Checks:
         leader, follower = self.leader_and_follower()
         first, pods, count = Api(leader), "/api/v1/namespaces/default/pods", 200
         begin = first.expect(200, "GET", pods)["metadata"]["resourceVersion"]
-        watch = Api(leader).link
+        watch = Api(leader).connection
         watch.request("GET", f"{pods}?watch=1&resourceVersion={begin}")
         events = watch.getresponse()
         labels = {"app": "many"}
@@ -279,15 +279,15 @@ class Checks:
             leader.pause(False)
         wait_for(
             "the old leader writes again",
-            lambda: leader.ask("POST", MAPS, named(f"back-{time.monotonic()}"))[0] == 201,
+            lambda: leader.request("POST", MAPS, named(f"back-{time.monotonic()}"))[0] == 201,
             60,
         )
         # A pod that was created and deleted again leaves its events. The marker ends them.
         second = Api(follower)
         second.expect(201, "POST", pods, pod("marker"))
-        second.link.request("GET", f"{pods}?watch=1&resourceVersion={begin}")
+        second.connection.request("GET", f"{pods}?watch=1&resourceVersion={begin}")
         created = 0
-        for line in second.link.getresponse():
+        for line in second.connection.getresponse():
             event = json.loads(line)
             if event["object"]["metadata"]["name"] == "marker":
                 break

@@ -42,9 +42,9 @@ def layer(*entries, **options):
     return out.getvalue()
 
 
-def process_with(*words):
+def process_with(*args):
     """The ID of the process with exactly these arguments, or None."""
-    wanted = "".join(word + "\0" for word in words).encode()
+    wanted = "".join(word + "\0" for word in args).encode()
     for path in pathlib.Path("/proc").glob("[0-9]*/cmdline"):
         try:
             if path.read_bytes() == wanted:

@@ -431,11 +431,11 @@ class Inflater:
         if case.path[0] == "status" and kind.has_status:
             self.send("POST", kind.collection, json.dumps(seed).encode())
             target = path + "/status"
-            status, answer = self.send("PATCH", target, body, "application/merge-patch+json")
+            status, response = self.send("PATCH", target, body, "application/merge-patch+json")
         else:
             target = path
-            status, answer = self.send("POST", kind.collection, body)
-        check(status < 500, f"status {status}: {answer[:300]}")
+            status, response = self.send("POST", kind.collection, body)
+        check(status < 500, f"status {status}: {response[:300]}")
         if status < 300:
             self.settle(1)
             self.send("PATCH", target + "?fieldManager=other&force=true", body, "application/apply-patch+yaml")
@@ -447,7 +447,7 @@ class Inflater:
             if case.path[-1] == "finalizers" or case.path[-2:] == ("finalizers", 0):
                 self.send("PATCH", path, b'{"metadata": {"finalizers": null}}', "application/merge-patch+json")
             self.settle(10)
-        limit = re.search(rb"must have at most (\d+) items", answer) if status == 422 else None
+        limit = re.search(rb"must have at most (\d+) items", response) if status == 422 else None
         if (limit or status == 413) and max_items == MAX_ITEMS:  # try again just below the limit
             return self.exercise(case, number, int(limit[1]) * 99 // 100 if limit else 990)
         return status

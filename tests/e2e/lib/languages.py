@@ -15,15 +15,15 @@ ANSIBLE = "ansible==12.3.0"  # has kubernetes.core 6.2
 
 
 class Missing(Exception):
-    """Why a language cannot take part on this machine."""
+    """A language's toolchain is not available on this machine."""
 
 
 def inside():
     return "SKIFF_E2E_NETNS" in os.environ
 
 
-def run(words, **more):
-    done = subprocess.run(words, capture_output=True, text=True, **more)
+def run(args, **more):
+    done = subprocess.run(args, capture_output=True, text=True, **more)
     return done.returncode, (done.stdout + done.stderr).strip()[-2000:]
 
 
@@ -42,10 +42,10 @@ def go(program, module=SOURCES / "go"):
     found = re.match(r"go(\d+)\.(\d+)", run(["go", "env", "GOVERSION"], env=env)[1])
     if found is None or tuple(map(int, found.groups())) < tuple(map(int, wanted.groups())):
         raise Missing(f"needs Go {wanted[1]}.{wanted[2]}, here is {found[0] if found else 'an unknown one'}")
-    code, said = run(["go", "mod", "download"], cwd=module, env=env)
-    harness.check(code == 0, "failed to download the libraries: " + said)
-    code, said = run(["go", "build", "-o", str(target), "./" + program], cwd=module, env=env)
-    harness.check(code == 0, "go build: " + said)
+    code, output = run(["go", "mod", "download"], cwd=module, env=env)
+    harness.check(code == 0, "failed to download the libraries: " + output)
+    code, output = run(["go", "build", "-o", str(target), "./" + program], cwd=module, env=env)
+    harness.check(code == 0, "go build: " + output)
     return [str(target)]
 
 
@@ -56,11 +56,11 @@ def virtual_environment(name, finish=lambda home: None):
     if harness.text_of(installed) != requirements.read_text():
         if inside():
             raise Missing("see above")
-        code, said = run([sys.executable, "-m", "venv", "--clear", str(home)])
+        code, output = run([sys.executable, "-m", "venv", "--clear", str(home)])
         if code != 0:
-            raise Missing("needs python3-venv: " + said)
-        code, said = run([str(home / "bin" / "pip"), "install", "--quiet", "-r", str(requirements)])
-        harness.check(code == 0, "failed to download the client: " + said)
+            raise Missing("needs python3-venv: " + output)
+        code, output = run([str(home / "bin" / "pip"), "install", "--quiet", "-r", str(requirements)])
+        harness.check(code == 0, "failed to download the client: " + output)
         finish(home)
         shutil.copy(requirements, installed)
     return home
@@ -75,8 +75,8 @@ def ansible():
 
     def add_collection(home):
         # Installing all of this package's collections would take minutes.
-        code, said = run([str(home / "bin" / "pip"), "download", "--quiet", "--no-deps", "--dest", home, ANSIBLE])
-        harness.check(code == 0, "failed to download the collection: " + said)
+        code, output = run([str(home / "bin" / "pip"), "download", "--quiet", "--no-deps", "--dest", home, ANSIBLE])
+        harness.check(code == 0, "failed to download the collection: " + output)
         [wheel] = home.glob("ansible-*.whl")
         with zipfile.ZipFile(wheel) as archive:
             names = [name for name in archive.namelist() if name.startswith("ansible_collections/kubernetes/core/")]
@@ -96,8 +96,8 @@ def javascript(_):
         for file in (SOURCES / "js").iterdir():
             shutil.copy(file, home)
         if not (home / "node_modules" / "@kubernetes").exists():
-            code, said = run(["npm", "install", "--silent", "--no-audit", "--no-fund", "--no-package-lock"], cwd=home)
-            harness.check(code == 0, "failed to download the client: " + said)
+            code, output = run(["npm", "install", "--silent", "--no-audit", "--no-fund", "--no-package-lock"], cwd=home)
+            harness.check(code == 0, "failed to download the client: " + output)
     if not (home / "node_modules" / "@kubernetes").exists():
         raise Missing("see above")
     return command
@@ -115,7 +115,7 @@ def java(client):
             shutil.rmtree(home, ignore_errors=True)
             home.mkdir()
             shutil.copy(pom, home)
-            code, said = run(
+            code, output = run(
                 [
                     "mvn",
                     "--batch-mode",
@@ -126,10 +126,10 @@ def java(client):
                 ],
                 cwd=home,
             )
-            harness.check(code == 0, "failed to download the client: " + said)
+            harness.check(code == 0, "failed to download the client: " + output)
             shutil.copy(pom, installed)
-        code, said = run(["javac", "-proc:none", "-cp", classes, "-d", str(home), str(sources / "Main.java")])
-        harness.check(code == 0, "javac: " + said)
+        code, output = run(["javac", "-proc:none", "-cp", classes, "-d", str(home), str(sources / "Main.java")])
+        harness.check(code == 0, "javac: " + output)
     if not (home / "Main.class").exists():
         raise Missing("see above")
     return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classes, "Main"]

@@ -7,7 +7,6 @@ import subprocess
 import tempfile
 
 import harness
-from harness import check
 
 THEIRS = """
 apiVersion: v1
@@ -40,9 +39,9 @@ class LocalCluster:
             os.chown(path, uid, uid)
             path.chmod(0o700)
 
-    def run(self, *words, ok=True, seconds=90):
+    def run(self, *args, ok=True, seconds=90):
         done = subprocess.run(
-            [str(w) for w in words],
+            [str(w) for w in args],
             capture_output=True,
             text=True,
             env=self.env,
@@ -53,14 +52,14 @@ class LocalCluster:
             extra_groups=[],
         )
         if ok:
-            harness.check_exit(done, " ".join(map(str, words)))
+            harness.check_exit(done, " ".join(map(str, args)))
         return done
 
-    def up(self, *words, **kwargs):
-        return self.run(self.skiff, *words, **kwargs).stdout
+    def up(self, *args, **kwargs):
+        return self.run(self.skiff, *args, **kwargs).stdout
 
-    def kubectl(self, *words, **kwargs):
-        return self.run(self.kubectl_file, *words, **kwargs).stdout
+    def kubectl(self, *args, **kwargs):
+        return self.run(self.kubectl_file, *args, **kwargs).stdout
 
     def ready_pods(self, context):
         pods = json.loads(self.kubectl("--context", context, "get", "pods", "-o", "json"))["items"]
@@ -100,9 +99,9 @@ class RootlessUser(LocalCluster):
             (self.home / name).chmod(0o644)
             subprocess.run(["mount", "--bind", self.home / name, f"/etc/{name}"], check=True)
 
-    def spawn(self, *words):
+    def spawn(self, *args):
         return subprocess.Popen(
-            [str(w) for w in (self.skiff, *words)],
+            [str(w) for w in (self.skiff, *args)],
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
@@ -116,11 +115,11 @@ class RootlessUser(LocalCluster):
     def at_once(self, *commands):
         """Runs skiff commands in parallel. Returns the exit code and output of each."""
         started = [self.spawn(*command.split()) for command in commands]
-        said = [process.communicate(timeout=300)[0] for process in started]
-        return [(process.returncode, text) for process, text in zip(started, said)]
+        outputs = [process.communicate(timeout=300)[0] for process in started]
+        return [(process.returncode, text) for process, text in zip(started, outputs)]
 
-    def on(self, cluster, *words, **kwargs):
-        return self.run(self.kubectl_file, "--context", f"skiff-{cluster}", *words, **kwargs)
+    def on(self, cluster, *args, **kwargs):
+        return self.run(self.kubectl_file, "--context", f"skiff-{cluster}", *args, **kwargs)
 
     def apply(self, cluster, *objects, **kwargs):
         texts = [o if isinstance(o, str) else json.dumps(o) for o in objects]

@@ -44,7 +44,7 @@ esac
 
 
 def docker(home):
-    """A stand-in for whatever builds images: what it is asked to save is busybox's web server."""
+    """A fake docker, whose `save` writes an image with busybox's web server."""
     return f"""#!{sys.executable}
 import pathlib, sys
 sys.path.insert(0, "{pathlib.Path(__file__).parent}")
@@ -58,10 +58,10 @@ if sys.argv[1] == "save":
 
 # Emulates an interactive user: retries until the server responds, interrupts commands that only
 # display something, and runs a server in its own terminal, stopping it before starting another.
-HABITS = """
+SHELL_PRELUDE = """
 sudo() { "$@"; }
 curl() { for i in $(seq 300); do command curl -fsS "$@" && return; sleep 0.1; done; return 1; }
-look_at() { for limit in 2 20; do command timeout -s INT $limit skiff "$@" | grep "$sign" && return; done; return 1; }
+run_briefly() { for limit in 2 20; do command timeout -s INT $limit skiff "$@" | grep "$sign" && return; done; return 1; }
 leave_running() {
   systemctl stop skiff
   : >$HOME/log
@@ -75,8 +75,8 @@ leave_running() {
 }
 skiff() {
   case "$1 $2" in
-    open*) sign='#key=' look_at "$@" --no-browser ;;
-    fork*) sign=kubeconfig look_at "$@" ;;
+    open*) sign='#key=' run_briefly "$@" --no-browser ;;
+    fork*) sign=kubeconfig run_briefly "$@" ;;
     "server "|"server --"*|"agent --"*) leave_running "$@" ;;
     *) command skiff "$@" ;;
   esac
@@ -102,10 +102,10 @@ class ShellUser:
             os.chown(path, uid, uid)
             path.chmod(0o700)
 
-    def types(self, text, seconds=120):
-        """Standard output; Failure when a line fails."""
+    def shell(self, text, seconds=120):
+        """Runs a script and returns its standard output. Raises Failure if a command fails."""
         state = self.home / "exported"
-        script = f"{HABITS}\n[ ! -f {state} ] || . {state}\nset -e\n{text}\nexport -p > {state}\n"
+        script = f"{SHELL_PRELUDE}\n[ ! -f {state} ] || . {state}\nset -e\n{text}\nexport -p > {state}\n"
         env = {
             "HOME": str(self.home),
             "USER": str(self.uid),
@@ -123,7 +123,7 @@ class ShellUser:
             stdin=subprocess.DEVNULL,
             **more,
         )
-        check(done.returncode == 0, f"{text}\n--- said\n{done.stdout}{done.stderr}")
+        check(done.returncode == 0, f"{text}\n--- output\n{done.stdout}{done.stderr}")
         return done.stdout
 
     def tail(self, lines=40):
@@ -131,7 +131,7 @@ class ShellUser:
         return "\n".join(text.splitlines()[-lines:])
 
     def remove(self):
-        self.types("skiff down --all || true")
+        self.shell("skiff down --all || true")
         shutil.rmtree(self.home, ignore_errors=True)
 
 
@@ -158,17 +158,17 @@ class Machine(ShellUser):
         super().__init__()
         self.ip = f"10.78.0.{number}"
         self.space = f"skdoc-{os.getpid()}-{name}"
-        run = lambda *words: subprocess.run(words, check=True, capture_output=True)  # noqa: E731
+        run = lambda *args: subprocess.run(args, check=True, capture_output=True)  # noqa: E731
         run("ip", "netns", "add", self.space)
         run("ip", "link", "add", f"to-{name}", "type", "veth", "peer", "name", "eth0", "netns", self.space)
         run("ip", "link", "set", f"to-{name}", "master", "machines", "up")
-        for words in (
+        for args in (
             f"addr add {self.ip}/24 dev eth0",
             "link set eth0 up",
             "link set lo up",
             "route add default via 10.78.0.254",
         ):
-            run("ip", "-n", self.space, *words.split())
+            run("ip", "-n", self.space, *args.split())
         self.boot(name)
 
     def boot(self, name):
@@ -178,7 +178,7 @@ class Machine(ShellUser):
             stdout=subprocess.PIPE,
             text=True,
         )
-        check(self.holder.stdout.readline() == "ready\n", f"{name} is no machine")
+        check(self.holder.stdout.readline() == "ready\n", f"{name} failed to boot")
         self.prefix = ["nsenter", "-t", str(self.holder.pid), "-m", "-n", "-u", f"--wd={self.home}"]
 
     def shims(self):
@@ -195,7 +195,7 @@ class Machine(ShellUser):
 
     def remove(self):
         try:
-            self.types("systemctl stop skiff; skiff uninstall || true")
+            self.shell("systemctl stop skiff; skiff uninstall || true")
         finally:
             left = subprocess.run(["ip", "netns", "pids", self.space], capture_output=True, text=True).stdout.split()
             for pid in {*map(int, left), *self.shims()}:
@@ -207,31 +207,31 @@ class Machine(ShellUser):
 
 
 def make_bridge():
-    for words in ("link add machines type bridge", "addr add 10.78.0.254/24 dev machines", "link set machines up"):
-        subprocess.run(["ip", *words.split()], check=True)
+    for args in ("link add machines type bridge", "addr add 10.78.0.254/24 dev machines", "link set machines up"):
+        subprocess.run(["ip", *args.split()], check=True)
 
 
-typed = set()  # documents and who typed what is in them
+typed = set()  # the (document, user) pairs whose code blocks were run
 
 
 def marked(document):
-    """The code blocks that stand below a mark <!-- run: PERSON ... -->, with these people."""
+    """The code blocks that stand below a mark <!-- run: PERSON ... -->, each with its users."""
     found = re.findall(
         r"^<!-- run: ([\w ]+) -->\n```[^\n]*\n(.*?)^```", (harness.ROOT / document).read_text(), flags=re.M | re.S
     )
-    return [(people.split(), block) for people, block in found]
+    return [(users.split(), block) for users, block in found]
 
 
-def blocks(document, person):
-    """What a document has for this person."""
-    mine = [block for people, block in marked(document) if person in people]
-    check(mine, f"{document} has nothing for {person} to run")
-    typed.add((document, person))
+def blocks(document, user):
+    """Returns the document's code blocks for this user."""
+    mine = [block for users, block in marked(document) if user in users]
+    check(mine, f"{document} has nothing for {user} to run")
+    typed.add((document, user))
     return mine
 
 
 def left_out():
-    """What no person of this test has typed."""
+    """Returns the (document, user) pairs whose code blocks were not run."""
     documents = [harness.ROOT / "README.md", *(harness.ROOT / "docs").rglob("*.md")]
     names = [str(path.relative_to(harness.ROOT)) for path in documents]
-    return {(name, person) for name in names for people, _ in marked(name) for person in people} - typed
+    return {(name, user) for name in names for users, _ in marked(name) for user in users} - typed

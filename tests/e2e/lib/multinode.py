@@ -17,8 +17,8 @@ SKIFF = str(os.environ.get("SKIFF", harness.ROOT / "build" / "skiff"))
 TAG = f"skha-{os.getpid()}"
 
 
-def run(*words, **kwargs):
-    return subprocess.run(words, check=True, capture_output=True, text=True, **kwargs)
+def run(*args, **kwargs):
+    return subprocess.run(args, check=True, capture_output=True, text=True, **kwargs)
 
 
 class Server:
@@ -34,18 +34,18 @@ class Server:
         self.log = open(testbed.directory / f"{name}.log", "ab")
         self.process = None
         self.binary = SKIFF
-        self.plug_in(self.space)
+        self.attach_network(self.space)
 
-    def plug_in(self, space):
+    def attach_network(self, space):
         run("ip", "netns", "add", space)
         run("ip", "link", "add", self.link, "type", "veth", "peer", "name", "eth0", "netns", space)
         run("ip", "link", "set", self.link, "master", "ha-bridge", "up")
-        for words in (
+        for args in (
             ["addr", "add", self.ip + "/24", "dev", "eth0"],
             ["link", "set", "eth0", "up"],
             ["link", "set", "lo", "up"],
         ):
-            run("ip", "-n", space, *words)
+            run("ip", "-n", space, *args)
 
     def command(self, *flags):
         return (
@@ -80,7 +80,7 @@ class Server:
         wait_for(f"{self.name} ready", ready, seconds, 0.05)
 
     def refused(self, *flags):
-        """The one line it ends with."""
+        """Expects the start to fail, and returns the error line."""
         done = subprocess.run(self.command(*flags), capture_output=True, text=True, timeout=60)
         lines = [line for line in done.stderr.splitlines() if line.startswith("skiff:")]
         check(done.returncode == 1 and len(lines) == 1, f"{flags}: {done.returncode}: {done.stderr}")
@@ -104,25 +104,25 @@ class Server:
         if self.process and self.process.poll() is None:
             self.process.send_signal(signal.SIGCONT)
             self.process.terminate()
-            check(self.process.wait(20) == 0, f"{self.name} was told to stop: {self.tail()}")
+            check(self.process.wait(20) == 0, f"{self.name} did not exit cleanly: {self.tail()}")
 
     def connect(self, timeout):
         return http.client.HTTPSConnection(self.ip, 6443, timeout=timeout, context=self.testbed.tls())
 
-    def ask(self, method, path, body=None, timeout=10.0, connection=None):
-        """(status, headers, body); status 0: no answer."""
+    def request(self, method, path, body=None, timeout=10.0, connection=None):
+        """Returns (status, headers, body). The status is 0 if there is no response."""
         try:
-            link = connection or self.connect(timeout)
-            link.request(
+            connection = connection or self.connect(timeout)
+            connection.request(
                 method, path, json.dumps(body) if body is not None else None, {"Content-Type": "application/json"}
             )
-            answer = link.getresponse()
-            return answer.status, answer.headers, answer.read().decode(errors="replace")
+            response = connection.getresponse()
+            return response.status, response.headers, response.read().decode(errors="replace")
         except (OSError, http.client.HTTPException) as problem:
             return 0, {}, str(problem)
 
     def get(self, path, timeout=5.0):
-        status, headers, body = self.ask("GET", path, timeout=timeout)
+        status, headers, body = self.request("GET", path, timeout=timeout)
         return status, body, headers
 
     def kubectl(self, *args, ok=True, stdin=None):
@@ -162,7 +162,7 @@ class Server:
 
 
 class Agent(Server):
-    """A machine that runs pods for the servers of others."""
+    """An agent node."""
 
     def command(self, *flags):
         return [
@@ -184,13 +184,13 @@ class Agent(Server):
 class AgentBehindNat(Agent):
     """An agent in a network of its own, whose router lets connections out and none in."""
 
-    def plug_in(self, space):
+    def attach_network(self, space):
         self.router = space + "-router"
-        super().plug_in(self.router)
+        super().attach_network(self.router)
         outside, self.ip = self.ip, "192.168.77.2"
         run("ip", "netns", "add", space)
         run("ip", "-n", self.router, "link", "add", "inside", "type", "veth", "peer", "name", "eth0", "netns", space)
-        for where, words in (
+        for where, args in (
             (self.router, "addr add 192.168.77.1/24 dev inside"),
             (self.router, "link set inside up"),
             (space, "link set lo up"),
@@ -198,7 +198,7 @@ class AgentBehindNat(Agent):
             (space, "link set eth0 up"),
             (space, "route add default via 192.168.77.1"),
         ):
-            run("ip", "-n", where, *words.split())
+            run("ip", "-n", where, *args.split())
         within = ["ip", "netns", "exec", self.router]
         run(*within, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward")
         run(
@@ -225,7 +225,7 @@ def moment(minutes):
 
 
 def expire(agent):
-    """What a year does to the certificate of a machine that is switched off."""
+    """Replaces the agent's client certificate with an expired one."""
     pki = agent.data / "pki"
     (pki / "node.crt").write_text(node_certificate(agent, pki / "node.key", moment(50), moment(10)))
 
@@ -256,7 +256,7 @@ extendedKeyUsage = clientAuth
 """
     )
     subject = f"/O=system:nodes/CN=system:node:{agent.name}"
-    for words in (
+    for args in (
         ["req", "-new", "-key", str(key), "-subj", subject, "-out", str(work / "csr")],
         [
             "ca",
@@ -278,7 +278,7 @@ extendedKeyUsage = clientAuth
             end,
         ],
     ):
-        done = subprocess.run(["openssl"] + words, capture_output=True, text=True)
+        done = subprocess.run(["openssl"] + args, capture_output=True, text=True)
         check(done.returncode == 0, done.stderr)
     return (work / "crt").read_text()
 
@@ -327,16 +327,16 @@ class TestCluster:
         context.load_cert_chain(str(pki / "admin.crt"), str(pki / "admin.key"))
         return context
 
-    def command(self, *words, at="a", ok=True):
+    def command(self, *args, at="a", ok=True):
         done = subprocess.run(
             ["ip", "netns", "exec", self.servers[at].space, SKIFF]
-            + list(words)
+            + list(args)
             + ["--data-dir", str(self.servers[at].data)],
             capture_output=True,
             text=True,
             timeout=60,
         )
-        check(not ok or done.returncode == 0, f"skiff {' '.join(words)}: {done.stderr}")
+        check(not ok or done.returncode == 0, f"skiff {' '.join(args)}: {done.stderr}")
         return done
 
     def status(self, at="a"):
@@ -357,8 +357,8 @@ class TestCluster:
     def others(self, one):
         return [s for s in self.servers.values() if s is not one]
 
-    def whole(self, count=3, seconds=30):
-        """All servers vote, are healthy and have everything."""
+    def wait_for_voters(self, count=3, seconds=30):
+        """Waits until all servers are healthy voters without replication lag."""
 
         def probe():
             status, body, _ = self.leader().get("/skiff/v1/status?local=true")

@@ -53,7 +53,7 @@ def packages():
         text=True,
     )
     names = re.findall(r"^Inst (\S+)", planned.stdout, re.MULTILINE)
-    # Its compiler of queries is optional, and larger than the rest.
+    # The JIT compiler is optional, and larger than the rest.
     return [
         n
         for n in names
@@ -87,8 +87,8 @@ def fetch_postgres():
     return layer
 
 
-def files_of_ours():
-    """A shell, an account to run as, and who may log in."""
+def configuration_layer():
+    """Returns a layer with a shell, the postgres user and hba.conf."""
     out = io.BytesIO(harness.busybox_rootfs())
     with tarfile.open(fileobj=out, mode="a") as tar:
         for name, text in (
@@ -110,6 +110,6 @@ def make_image(path, *more_layers):
         path,
         "local/postgres:1",
         ["postgres"],
-        layers=[packed, files_of_ours(), *more_layers],
+        layers=[packed, configuration_layer(), *more_layers],
         search=f"/{tools.removeprefix('./')}:/bin",
     )

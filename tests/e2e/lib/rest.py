@@ -27,9 +27,9 @@ class RestCluster(Cluster):
 
     def expect(self, status, method, path, body=None, user="admin", headers=None):
         """Checks the status of request(), and returns the response body."""
-        got, answer = self.request(method, path, body, user, headers)
-        check(got == status, f"{user}: {method} {path} {headers or ''}: want {status}, got {got} {str(answer)[:500]}")
-        return answer
+        got, response = self.request(method, path, body, user, headers)
+        check(got == status, f"{user}: {method} {path} {headers or ''}: want {status}, got {got} {str(response)[:500]}")
+        return response
 
     def request(self, method, path, body=None, user="admin", headers=None):
         """Returns the status and the response body, parsed if it is JSON. `body` is bytes or a JSON value."""

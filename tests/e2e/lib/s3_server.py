@@ -39,7 +39,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def log_message(self, *_):
         pass
 
-    def answer(self, status, text="", **headers):
+    def respond(self, status, text="", **headers):
         body = text if isinstance(text, bytes) else text.encode()
         self.send_response(status)
         for name, value in headers.items():
@@ -49,7 +49,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def refuse(self, status, code):
-        self.answer(status, f"<Error><Code>{code}</Code><Message>said the test's server</Message></Error>")
+        self.respond(status, f"<Error><Code>{code}</Code><Message>said the test's server</Message></Error>")
 
     def is_signed(self, body):
         match = re.fullmatch(
@@ -87,33 +87,33 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if key:
             if key not in store.objects:
                 return self.refuse(404, "NoSuchKey")
-            return self.answer(200, store.objects[key])
+            return self.respond(200, store.objects[key])
         names = sorted(k for k in store.objects if k.startswith(query.get("prefix", "")))
         found = "".join(
             f"<Contents><Key>{escape(k)}</Key><Size>{len(store.objects[k])}</Size></Contents>" for k in names
         )
-        return self.answer(200, f"<ListBucketResult><IsTruncated>false</IsTruncated>{found}</ListBucketResult>")
+        return self.respond(200, f"<ListBucketResult><IsTruncated>false</IsTruncated>{found}</ListBucketResult>")
 
     def on_put(self, store, key, query, body):
         if "uploadId" in query:
             store.parts.setdefault(query["uploadId"], {})[int(query["partNumber"])] = body
         else:
             store.objects[key] = body
-        return self.answer(200, ETag=f'"{hashlib.md5(body).hexdigest()}"')
+        return self.respond(200, ETag=f'"{hashlib.md5(body).hexdigest()}"')
 
     def on_post(self, store, key, query, body):
         if "uploads" in query:
-            return self.answer(
+            return self.respond(
                 200, "<InitiateMultipartUploadResult><UploadId>one</UploadId></InitiateMultipartUploadResult>"
             )
         parts = store.parts.pop(query["uploadId"])
         numbers = [int(n) for n in re.findall(r"<PartNumber>(\d+)<", body.decode())]
         store.objects[key] = b"".join(parts[n] for n in numbers)
-        return self.answer(200, "<CompleteMultipartUploadResult><ETag>x</ETag></CompleteMultipartUploadResult>")
+        return self.respond(200, "<CompleteMultipartUploadResult><ETag>x</ETag></CompleteMultipartUploadResult>")
 
     def on_delete(self, store, key, *_):
         store.objects.pop(key, None)
-        return self.answer(204)
+        return self.respond(204)
 
 
 class S3:

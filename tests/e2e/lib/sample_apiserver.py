@@ -35,10 +35,10 @@ def status(code, reason, message):
 
 
 class SampleApiServer:
-    """Serves until stop(). `askers` has (user, groups, path) of every request that the front proxy passed on."""
+    """Serves until stop(). `requests` has (user, groups, path) of every request that the front proxy passed on."""
 
     def __init__(self, address, certificate, key, front_proxy_ca):
-        self.ships, self.watchers, self.askers, self.told = {}, [], [], []
+        self.ships, self.watchers, self.requests, self.events = {}, [], [], []
         self.revision, self.lock, self.stopped = 1, threading.Lock(), False
         harbor = self
 
@@ -48,7 +48,7 @@ class SampleApiServer:
             def log_message(self, *args):
                 pass
 
-            def answer(self, code, document):
+            def respond(self, code, document):
                 body = json.dumps(document).encode()
                 self.send_response(code)
                 self.send_header("Content-Type", "application/json")
@@ -69,19 +69,21 @@ class SampleApiServer:
                     if key == "commonName"
                 ]
                 if names != ["front-proxy-client"]:
-                    return self.answer(401, status(401, "Unauthorized", f"not the front proxy: {names}"))
+                    return self.respond(401, status(401, "Unauthorized", f"not the front proxy: {names}"))
                 if "Authorization" in self.headers:
-                    return self.answer(400, status(400, "BadRequest", "the client's credentials were forwarded"))
-                harbor.askers.append((self.headers["X-Remote-User"], self.headers.get_all("X-Remote-Group"), url.path))
+                    return self.respond(400, status(400, "BadRequest", "the client's credentials were forwarded"))
+                harbor.requests.append(
+                    (self.headers["X-Remote-User"], self.headers.get_all("X-Remote-Group"), url.path)
+                )
                 if self.headers.get("Upgrade") == "echo":
                     return self.echo()
-                self.answer_path(url.path, urllib.parse.parse_qs(url.query), body)
+                self.serve_path(url.path, urllib.parse.parse_qs(url.query), body)
 
             do_GET = do_POST = do_PUT = do_DELETE = handle_any
 
-            def answer_path(self, path, query, body):
+            def serve_path(self, path, query, body):
                 if path == BASE:
-                    return self.answer(
+                    return self.respond(
                         200,
                         {
                             "kind": "APIResourceList",
@@ -92,7 +94,7 @@ class SampleApiServer:
                     )
                 if path == "/openapi/v3":
                     version = hashlib.sha256(json.dumps(self.schema()).encode()).hexdigest()
-                    return self.answer(
+                    return self.respond(
                         200, {"paths": {BASE[1:]: {"serverRelativeURL": f"/openapi/v3{BASE}?hash={version}"}}}
                     )
                 operation = {
@@ -101,7 +103,7 @@ class SampleApiServer:
                     "responses": {},
                 }
                 if path == f"/openapi/v3{BASE}":
-                    return self.answer(
+                    return self.respond(
                         200,
                         {
                             "openapi": "3.0.0",
@@ -111,7 +113,7 @@ class SampleApiServer:
                         },
                     )
                 if path == "/openapi/v2":
-                    return self.answer(
+                    return self.respond(
                         200,
                         {
                             "swagger": "2.0",
@@ -124,8 +126,10 @@ class SampleApiServer:
                 if parts == ["ships"]:
                     parts = ["namespaces", "", "ships"]
                 if len(parts) < 3 or parts[2] != "ships":
-                    return self.answer(404, status(404, "NotFound", "the server could not find the requested resource"))
-                self.answer_ships(parts[1], parts[3] if len(parts) > 3 else "", query, body)
+                    return self.respond(
+                        404, status(404, "NotFound", "the server could not find the requested resource")
+                    )
+                self.serve_ships(parts[1], parts[3] if len(parts) > 3 else "", query, body)
 
             @staticmethod
             def schema():
@@ -144,14 +148,14 @@ class SampleApiServer:
                     "x-kubernetes-group-version-kind": [{"group": GROUP, "version": VERSION, "kind": "Ship"}],
                 }
 
-            def answer_ships(self, namespace, name, query, body):
+            def serve_ships(self, namespace, name, query, body):
                 if self.command in ("POST", "PUT"):
-                    return self.answer(201, harbor.put(namespace, json.loads(body)))
+                    return self.respond(201, harbor.put(namespace, json.loads(body)))
                 if query.get("watch", ["0"])[0] in ("1", "true"):
                     return self.watch(namespace, int(query.get("resourceVersion", ["0"])[0] or 0))
                 if not name:
                     found = [s for (ns, _), s in sorted(harbor.ships.items()) if namespace in ("", ns)]
-                    return self.answer(
+                    return self.respond(
                         200,
                         {
                             "kind": "ShipList",
@@ -162,15 +166,15 @@ class SampleApiServer:
                     )
                 ship = harbor.ships.get((namespace, name))
                 if not ship:
-                    return self.answer(404, status(404, "NotFound", f'ships.{GROUP} "{name}" not found'))
+                    return self.respond(404, status(404, "NotFound", f'ships.{GROUP} "{name}" not found'))
                 if self.command == "DELETE":
                     harbor.remove(namespace, name)
-                self.answer(200, ship)
+                self.respond(200, ship)
 
             def watch(self, namespace, since):
                 events = queue.Queue()
                 with harbor.lock:
-                    for event in harbor.told:
+                    for event in harbor.events:
                         if int(event["object"]["metadata"]["resourceVersion"]) > since:
                             events.put(event)
                     harbor.watchers.append(events)
@@ -204,9 +208,9 @@ class SampleApiServer:
         self.server.socket = context.wrap_socket(self.server.socket, server_side=True)
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
-    def tell(self, kind, ship):
+    def notify(self, kind, ship):
         event = {"type": kind, "object": json.loads(json.dumps(ship))}
-        self.told.append(event)
+        self.events.append(event)
         for events in self.watchers:
             events.put(event)
 
@@ -223,7 +227,7 @@ class SampleApiServer:
                 creationTimestamp="2026-01-01T00:00:00Z",
             )
             self.ships[namespace, ship["metadata"]["name"]] = ship
-            self.tell("MODIFIED" if before else "ADDED", ship)
+            self.notify("MODIFIED" if before else "ADDED", ship)
         return ship
 
     def remove(self, namespace, name):
@@ -231,7 +235,7 @@ class SampleApiServer:
             self.revision += 1
             ship = self.ships.pop((namespace, name))
             ship["metadata"]["resourceVersion"] = str(self.revision)
-            self.tell("DELETED", ship)
+            self.notify("DELETED", ship)
 
     def stop(self):
         self.stopped = True

@@ -6,9 +6,9 @@ ROOT = pathlib.Path(__file__).resolve().parents[3]
 EXAMPLES = ROOT / "configs/examples"
 
 
-def run(*words):
-    done = subprocess.run([str(w) for w in words], capture_output=True, text=True)
-    assert done.returncode == 0, f"{words}: {done.stdout[-3000:]}{done.stderr[-3000:]}"
+def run(*args):
+    done = subprocess.run([str(w) for w in args], capture_output=True, text=True)
+    assert done.returncode == 0, f"{args}: {done.stdout[-3000:]}{done.stderr[-3000:]}"
     return done.stdout
 
 

@@ -52,10 +52,10 @@ class SystemdMachine(Machine):
             stdout=subprocess.PIPE,
             text=True,
         )
-        check(self.holder.stdout.readline() == "ready\n", f"{name} is no machine")
+        check(self.holder.stdout.readline() == "ready\n", f"{name} failed to boot")
         (self.systemd,) = harness.children_of(self.holder.pid)
         self.prefix = ["nsenter", "-t", str(self.systemd), "-m", "-n", "-u", "-p", "-C", f"--wd={self.home}"]
-        wait_for("systemd", lambda: self.types("systemctl show -p Version || true"), 60)
+        wait_for("systemd", lambda: self.shell("systemctl show -p Version || true"), 60)
 
     def path(self, name):
         """The name of one of its files outside the machine."""

@@ -48,8 +48,8 @@ echo "vm: ended with $?"
 """
 
 
-def output(*words, **more):
-    return subprocess.run(words, check=True, stdout=subprocess.PIPE, **more).stdout
+def output(*args, **more):
+    return subprocess.run(args, check=True, stdout=subprocess.PIPE, **more).stdout
 
 
 def fetch_kernel():

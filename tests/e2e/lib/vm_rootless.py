@@ -32,8 +32,8 @@ def a_cluster_starts_in_a_delegated_scope():
         systemctl unmask systemd-logind; systemctl start systemd-logind; loginctl enable-linger dev"""
     )
     machine.until("test -S /run/user/60000/bus")
-    said = machine.run(f"cd /; {AS_USER} up")
-    check("Rootless mode" not in said, said)
+    output = machine.run(f"cd /; {AS_USER} up")
+    check("Rootless mode" not in output, output)
     machine.run(f"{AS_USER} check | grep 'ok *cgroups'; {AS_USER} image import /var/lib/skiff/dev/box.tar")
 
 

@@ -14,9 +14,9 @@ USER_CLIENT = "kubernetes.io/kube-apiserver-client"
 NEW_KEY = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
 
 
-def openssl(*words):
-    done = subprocess.run(["openssl", *map(str, words)], capture_output=True, text=True)
-    check(done.returncode == 0, f"openssl {words}: {done.stderr}")
+def openssl(*args):
+    done = subprocess.run(["openssl", *map(str, args)], capture_output=True, text=True)
+    check(done.returncode == 0, f"openssl {args}: {done.stderr}")
     return done.stdout
 
 

@@ -18,13 +18,13 @@ if not (PLUGINS / "ptp").exists():
 harness.fetch_kubectl()
 harness.enter_namespace()
 
-for words in (
+for args in (
     "link add uplink type bridge",
     "addr add 10.77.0.1/24 dev uplink",
     "link set uplink up",
     "route add default dev uplink",
 ):
-    subprocess.run(["ip", *words.split()], check=True)
+    subprocess.run(["ip", *args.split()], check=True)
 cluster = harness.Cluster()
 home = cluster.data / "plugins"
 cluster.flags = [
@@ -39,10 +39,10 @@ cluster.flags = [
 ]
 
 WITNESS = f"""#!/bin/sh
-told=$(cat)
-echo "$CNI_COMMAND $CNI_ARGS $told" >>{home}/calls
+config=$(cat)
+echo "$CNI_COMMAND $CNI_ARGS $config" >>{home}/calls
 if [ -e {home}/refuse-$CNI_COMMAND ]; then echo '{{"code": 11, "msg": "the agent is away"}}'; exit 1; fi
-[ $CNI_COMMAND = DEL ] || echo "$told" | jq .prevResult
+[ $CNI_COMMAND = DEL ] || echo "$config" | jq .prevResult
 """
 CHAIN = {
     "cniVersion": "1.0.0",
@@ -108,8 +108,8 @@ def pods_find_services_by_name():
         lambda: "web"
         in cluster.kubectl("exec", "client", "--", "/skiff", "demo", "get", "http://web:8080/", ok=False).stdout,
     )
-    told = next(line for line in calls("ADD") if "K8S_POD_NAME=client;" in line)
-    check('"egressRate":10000000' in told, told)
+    call = next(line for line in calls("ADD") if "K8S_POD_NAME=client;" in line)
+    check('"egressRate":10000000' in call, call)
     check(not pathlib.Path("/sys/class/net/skiff0").exists(), "skiff has made its own bridge")
 
 
@@ -166,8 +166,8 @@ def check_network_explains_policies_for_dns():
     def resolves(*egress):
         policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "usual"}}
         cluster.apply({**policy, "spec": {"podSelector": {}, "policyTypes": ["Egress"], "egress": egress}})
-        words = ["check", "network", "client", "web:8080", "--kubeconfig", str(cluster.kubeconfig)]
-        return "names do not resolve" not in cluster.skiff_command(*words, ok=False).stdout
+        args = ["check", "network", "client", "web:8080", "--kubeconfig", str(cluster.kubeconfig)]
+        return "names do not resolve" not in cluster.skiff_command(*args, ok=False).stdout
 
     system = [{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}}}]
     check(resolves({"to": system}) and not resolves(), "a wrong explanation")
@@ -182,9 +182,9 @@ def network_policies_get_a_warning():
             "metadata": {"name": "deny"},
             "spec": {"podSelector": {}},
         }
-        said = cluster.kubectl("create", "-f", "-", stdin=json.dumps(policy)).stderr
+        output = cluster.kubectl("create", "-f", "-", stdin=json.dumps(policy)).stderr
         cluster.kubectl("delete", "networkpolicy", "deny")
-        return "Warning: " + text in said
+        return "Warning: " + text in output
 
     text = "skiff does not enforce NetworkPolicies"
     check(warned(), "no API warning")
@@ -223,9 +223,9 @@ def status_tests_the_plugins_network_if_it_can():
 
     wait_for("a green status", lambda: "Nothing needs attention" in status(), 90, 0.5)
     (home / "refuse-ADD").touch()
-    shown = status()
+    output = status()
     (home / "refuse-ADD").unlink()
-    check("Nothing needs attention" not in shown and "its CNI plugin refused a test pod" in shown, shown)
+    check("Nothing needs attention" not in output and "its CNI plugin refused a test pod" in output, output)
     check(addresses() == leases(), f"{addresses()} {leases()}")
 
 

@@ -38,12 +38,12 @@ def connect(listener, frontend):
 
 
 def connect_until(done, listener, frontends, results):
-    made = failed = 0
+    attempted = failed = 0
     while not done.is_set():
         for frontend in frontends * 50:
-            made += 1
+            attempted += 1
             failed += not connect(listener, frontend)
-    results.put((made, failed))
+    results.put((attempted, failed))
 
 
 def no_connection_fails():
@@ -88,9 +88,9 @@ def no_connection_fails():
         check(response.read() and response.status == 200, f"status {response.status}")
         time.sleep(0.01)  # or the proxy would merge the changes
     done.set()
-    made, failed = results.get(timeout=60)
-    print(f"     {made} connections during {CHANGES} changes")
-    check(made > 0 and failed == 0, f"{failed} of {made} connections failed")
+    attempted, failed = results.get(timeout=60)
+    print(f"     {attempted} connections during {CHANGES} changes")
+    check(attempted > 0 and failed == 0, f"{failed} of {attempted} connections failed")
 
 
 sys.exit(harness.run_steps("endpoint_churn", [no_connection_fails], cluster))

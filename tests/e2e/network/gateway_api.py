@@ -166,11 +166,11 @@ def tls_routes_share_a_port_with_https():
     hello = ssl.MemoryBIO()
     with contextlib.suppress(ssl.SSLWantReadError):
         verifying.wrap_bio(ssl.MemoryBIO(), hello, server_hostname="backend").do_handshake()
-    with socket.create_connection((NODE, 8443), 10) as link:
+    with socket.create_connection((NODE, 8443), 10) as connection:
         for size in 3, 40, -1:
-            link.sendall(hello.read(size))
+            connection.sendall(hello.read(size))
             time.sleep(0.05)
-        check(link.recv(1) == b"\x16", "a ClientHello in several segments")
+        check(connection.recv(1) == b"\x16", "a ClientHello in several segments")
 
 
 def client_certificates_are_verified():

@@ -60,10 +60,10 @@ class Services(http.server.BaseHTTPRequestHandler):
         self.wfile.write(json.dumps(review).encode())
 
 
-def spawn(*words, **environment):
+def spawn(*args, **environment):
     processes.append(
         subprocess.Popen(
-            words, env=dict(os.environ, **environment), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+            args, env=dict(os.environ, **environment), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
         )
     )
 

@@ -56,8 +56,8 @@ def get(host, path="/", port=80, connection=None):
     own = connection or http.client.HTTPConnection("127.0.0.1", port, timeout=10)
     try:
         own.request("GET", path, headers={"Host": host})
-        answer = own.getresponse()
-        return answer.status, answer.read().decode(errors="replace")
+        response = own.getresponse()
+        return response.status, response.read().decode(errors="replace")
     finally:
         if connection is None:
             own.close()
@@ -70,7 +70,7 @@ def status(host, path="/"):
         return 0
 
 
-def shown_name(host):
+def certificate_name(host):
     """The name in the certificate that clients of `host` see."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
@@ -83,29 +83,29 @@ def shown_name(host):
 
 
 class TrafficGenerator:
-    """Ask again and again, each time over a new connection, and count what goes wrong."""
+    """Sends requests in a loop, each on a new connection, and records failures."""
 
     def __init__(self):
-        self.asked, self.failed, self.over = 0, [], False
+        self.requests, self.failed, self.stopped = 0, [], False
         self.thread = threading.Thread(daemon=True, target=self.run)
         self.thread.start()
 
     def run(self):
-        while not self.over:
+        while not self.stopped:
             try:
                 code = get("shop.example")[0]
             except (OSError, http.client.HTTPException) as problem:
                 code = repr(problem)
-            self.asked += 1
+            self.requests += 1
             if code != 200:
                 self.failed.append(code)
             time.sleep(0.01)
 
     def stop(self):
-        self.over = True
+        self.stopped = True
         self.thread.join()
-        check(self.asked > 10, f"only {self.asked} requests")
-        check(not self.failed, f"{len(self.failed)} of {self.asked} requests failed: {self.failed[:3]}")
+        check(self.requests > 10, f"only {self.requests} requests")
+        check(not self.failed, f"{len(self.failed)} of {self.requests} requests failed: {self.failed[:3]}")
 
 
 def main():
@@ -137,7 +137,7 @@ def main():
             check=True,
             capture_output=True,
         )
-        made = cluster.kubectl(
+        manifest = cluster.kubectl(
             "create",
             "secret",
             "tls",
@@ -148,9 +148,9 @@ def main():
             "-o",
             "yaml",
         ).stdout
-        cluster.kubectl("apply", "-f", "-", stdin=made)
+        cluster.kubectl("apply", "-f", "-", stdin=manifest)
 
-    def a_newcomer_makes_an_ingress():
+    def an_ingress_routes_requests():
         cluster.start()
         check(status("web.example") == 0, "nothing listens before there is an Ingress")
         cluster.kubectl("apply", "-f", str(ROOT / "configs/examples/web.yaml"))
@@ -159,20 +159,20 @@ def main():
         wait_for("the Ingress answers", lambda: status("web.example") == 200)
         check(status("other.example") == 404, "another host is nobody's")
 
-        def shown():
-            words = cluster.kubectl("get", "ingress", "web", "--no-headers").stdout.split()
-            return len(words) == 6 and words[:3] == ["web", "skiff", "web.example"] and words[4] == "80"
+        def is_listed():
+            columns = cluster.kubectl("get", "ingress", "web", "--no-headers").stdout.split()
+            return len(columns) == 6 and columns[:3] == ["web", "skiff", "web.example"] and columns[4] == "80"
 
-        wait_for("kubectl shows class, host and address", shown)
+        wait_for("kubectl shows class, host and address", is_listed)
 
-    def certificates_come_and_change():
+    def certificates_are_loaded_and_replaced():
         certificate("first.example")
         cluster.kubectl("apply", "-f", "-", stdin=RULES)
-        wait_for("its certificate is shown", lambda: shown_name("shop.example") == "first.example")
-        check(shown_name("web.example") == "ingress.default", "others see the default one")
+        wait_for("its certificate is shown", lambda: certificate_name("shop.example") == "first.example")
+        check(certificate_name("web.example") == "ingress.default", "others see the default one")
         wait_for("no service, no answer", lambda: status("shop.example", "/nobody") == 503)
         certificate("second.example")
-        wait_for("a new one takes its place", lambda: shown_name("shop.example") == "second.example")
+        wait_for("a new one takes its place", lambda: certificate_name("shop.example") == "second.example")
 
     def no_request_is_lost():
         traffic = TrafficGenerator()
@@ -181,11 +181,11 @@ def main():
             cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
             cluster.kubectl("delete", "ingress", "web")
             certificate("third.example")
-            wait_for("and the last", lambda: shown_name("shop.example") == "third.example")
+            wait_for("and the last", lambda: certificate_name("shop.example") == "third.example")
         finally:
             traffic.stop()
 
-    def the_proxy_has_few_rights():
+    def the_proxy_is_unprivileged():
         pids = subprocess.run(
             ["pgrep", "-P", str(cluster.process.pid), "-f", "ingress-proxy"], capture_output=True, text=True
         ).stdout.split()
@@ -205,8 +205,8 @@ def main():
             connection = http.client.HTTPConnection("127.0.0.1", 8088, timeout=5)
             try:
                 connection.request("GET", path, headers=dict(headers, Host=host))
-                answer = connection.getresponse()
-                return answer.status, answer.getheader("Location")
+                response = connection.getresponse()
+                return response.status, response.getheader("Location")
             except OSError:
                 return 0, None
             finally:
@@ -224,7 +224,7 @@ def main():
 
         wait_for("its status says so", lambda: reasons() == {"Accepted": "Accepted", "ResolvedRefs": "BackendNotFound"})
 
-    def its_log_tells_who_came():
+    def requests_are_logged():
         log = cluster.data / "logs" / "ingress.log"
         wait_for(
             "a line", lambda: '"GET / HTTP/1.1" 200' in log.read_text() and "ingress/default/shop" in log.read_text()
@@ -234,12 +234,12 @@ def main():
         return run_steps(
             "ingress",
             [
-                a_newcomer_makes_an_ingress,
-                certificates_come_and_change,
+                an_ingress_routes_requests,
+                certificates_are_loaded_and_replaced,
                 no_request_is_lost,
-                the_proxy_has_few_rights,
+                the_proxy_is_unprivileged,
                 a_gateway_has_routes,
-                its_log_tells_who_came,
+                requests_are_logged,
             ],
             cluster,
         )

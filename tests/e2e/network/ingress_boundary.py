@@ -50,15 +50,15 @@ received = []  # the requests to the backend, as bytes
 
 def record_requests(server):
     while True:
-        with server.accept()[0] as link, contextlib.suppress(OSError):
+        with server.accept()[0] as connection, contextlib.suppress(OSError):
             text = b""
-            while part := link.recv(65536):
+            while part := connection.recv(65536):
                 text += part
                 head, end, body = text.partition(b"\r\n\r\n")
                 if end and (b"chunked" not in head or body.endswith(b"\r\n\r\n")):
                     break
             received.append(text)
-            link.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+            connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
 
 
 def create(*objects, namespace="default"):
@@ -141,8 +141,8 @@ def forged_headers():
         wait_for(host, lambda: request(host).status == 200)
         for protocol in http1, http2:
             received.clear()
-            with socket.create_connection(("127.0.0.1", 80), 30) as link:
-                link.sendall(protocol(host, [(name, "forged") for name in FORGED + more] + [("api_key", "kept")]))
+            with socket.create_connection(("127.0.0.1", 80), 30) as connection:
+                connection.sendall(protocol(host, [(name, "forged") for name in FORGED + more] + [("api_key", "kept")]))
                 wait_for(f"{protocol.__name__} to {host}", lambda: len(received) == requests)
             forged = [line for text in received for line in text.split(b"\r\n") if b"forged" in line]
             check(not forged, f"{protocol.__name__} to {host}: {forged}")

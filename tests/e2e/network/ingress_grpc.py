@@ -27,7 +27,7 @@ ADDRESSES = ["10.88.0.1", "10.88.0.2"]
 cluster = Cluster()
 servers, channels = {}, []
 begun, ended = threading.Event(), threading.Event()
-poured = []
+sent = []
 
 
 def echo(request, context):
@@ -44,7 +44,7 @@ def hang(_, context):
 
 def stream_megabytes(*_):
     for i in range(200):
-        poured.append(i)
+        sent.append(i)
         yield bytes(1 << 20)
 
 
@@ -56,7 +56,7 @@ def serve(address):
         "Who": unary(lambda *_: address.encode()),
         "Fail": unary(lambda _, context: context.abort(grpc.StatusCode.NOT_FOUND, "no such boat")),
         "Pour": grpc.unary_stream_rpc_method_handler(stream_megabytes),
-        "Talk": grpc.stream_stream_rpc_method_handler(lambda words, _: (word.upper() for word in words)),
+        "Talk": grpc.stream_stream_rpc_method_handler(lambda messages, _: (word.upper() for word in messages)),
     }
     servers[address] = grpc.server(
         concurrent.futures.ThreadPoolExecutor(8), [grpc.method_handlers_generic_handler("test", methods)]
@@ -122,8 +122,8 @@ def start():
 def calls_have_trailers_and_errors():
     for channel in channels:
         large = os.urandom(3 << 20)
-        answer, call = channel.unary_unary("/test/Echo").with_call(large, metadata=[("forth", "word")], timeout=30)
-        check(answer == large and ("back", "word") in call.trailing_metadata(), "the echo differs")
+        response, call = channel.unary_unary("/test/Echo").with_call(large, metadata=[("forth", "word")], timeout=30)
+        check(response == large and ("back", "word") in call.trailing_metadata(), "the echo differs")
         failed = channel.unary_unary("/test/Fail").future(b"", timeout=30)
         check((failed.code(), failed.details()) == (grpc.StatusCode.NOT_FOUND, "no such boat"), str(failed))
         many = [channel.unary_unary("/test/Who").future(b"", timeout=60) for _ in range(500)]
@@ -132,13 +132,13 @@ def calls_have_trailers_and_errors():
 
 def bidirectional_streaming():
     for channel in channels:
-        words = queue.Queue()
-        answers = channel.stream_stream("/test/Talk")(iter(words.get, None), timeout=30)
+        messages = queue.Queue()
+        responses = channel.stream_stream("/test/Talk")(iter(messages.get, None), timeout=30)
         for word in (b"one", b"two"):
-            words.put(word)
-            check(next(answers) == word.upper(), "another answer")
-        words.put(None)
-        check(not list(answers) and answers.code() == grpc.StatusCode.OK, str(answers))
+            messages.put(word)
+            check(next(responses) == word.upper(), "another answer")
+        messages.put(None)
+        check(not list(responses) and responses.code() == grpc.StatusCode.OK, str(responses))
 
 
 def a_slow_reader_blocks_only_its_stream():
@@ -146,7 +146,7 @@ def a_slow_reader_blocks_only_its_stream():
     time.sleep(1)
     for _ in range(20):
         channels[1].unary_unary("/test/Who")(b"", timeout=30)
-    check(len(poured) < 200, "all of it is in somebody's memory")
+    check(len(sent) < 200, "the whole stream was buffered")
     check(sum(map(len, stream)) == 200 << 20, "bytes are missing")
 
 
@@ -154,7 +154,7 @@ def a_call_is_cancelled():
     call = channels[1].unary_unary("/test/Hang").future(b"")
     check(begun.wait(30), "it does not arrive")
     call.cancel()
-    check(ended.wait(30), "the server does not hear of it")
+    check(ended.wait(30), "the cancellation did not reach the server")
 
 
 def call(authority, method, port=80, **metadata):

@@ -15,14 +15,14 @@ RANGES, RANGE_BYTES = 3800, 40  # source ranges of each Service
 SERVICES = 2 * int(pathlib.Path("/proc/sys/net/core/wmem_max").read_text()) // (RANGES * RANGE_BYTES) + 2
 
 
-def inside(*words, **more):
+def inside(*args, **more):
     return subprocess.run(
-        ["nsenter", "-t", str(cluster.process.pid), "-n", *words], capture_output=True, text=True, **more
+        ["nsenter", "-t", str(cluster.process.pid), "-n", *args], capture_output=True, text=True, **more
     )
 
 
-def kubectl(*words, **more):
-    return inside(str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(cluster.kubeconfig), *words, **more)
+def kubectl(*args, **more):
+    return inside(str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(cluster.kubeconfig), *args, **more)
 
 
 def all_are_programmed():

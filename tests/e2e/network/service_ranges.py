@@ -23,11 +23,11 @@ def main():
     enter_namespace()
     cluster = Cluster()
 
-    def shown(kind, name, path):
+    def field(kind, name, path):
         return cluster.kubectl("get", kind, name, "-o", f"jsonpath={{{path}}}", ok=False).stdout
 
     def answers(address):
-        """To pods: this machine has no way out, and so none to a range it has just heard of."""
+        """Connects from a pod, because the host has no default route, and so none to a new range."""
         return (
             cluster.kubectl(
                 "exec", "deploy/web", "--", "/skiff", "demo", "get", f"http://{address}/", ok=False, seconds=20
@@ -38,11 +38,11 @@ def main():
     def every_address_has_its_object():
         cluster.start()
         cluster.kubectl("apply", "-f", str(ROOT / "configs/examples/web.yaml"))
-        address = shown("service", "web", ".spec.clusterIP")
-        wait_for("an IPAddress", lambda: shown("ipaddress", address, ".spec.parentRef.name") == "web")
+        address = field("service", "web", ".spec.clusterIP")
+        wait_for("an IPAddress", lambda: field("ipaddress", address, ".spec.parentRef.name") == "web")
         wait_for(
             "the first range is ready",
-            lambda: shown("servicecidr", "kubernetes", ".status.conditions[*].status") == "True",
+            lambda: field("servicecidr", "kubernetes", ".status.conditions[*].status") == "True",
         )
         cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
 
@@ -52,11 +52,11 @@ def main():
         cluster.kubectl("apply", "-f", "-", stdin=RANGE)
         cluster.kubectl("apply", "-f", "-", stdin=LATE)
         wait_for("it answers there", lambda: answers("10.99.0.7"))
-        wait_for("it is written down", lambda: shown("ipaddress", "10.99.0.7", ".spec.parentRef.name") == "late")
+        wait_for("it is written down", lambda: field("ipaddress", "10.99.0.7", ".spec.parentRef.name") == "late")
 
     def it_stays_as_long_as_it_is_used():
         cluster.kubectl("delete", "servicecidr", "more", "--wait=false")
-        wait_for("why it stays", lambda: "Terminating" in shown("servicecidr", "more", ".status.conditions[*].reason"))
+        wait_for("why it stays", lambda: "Terminating" in field("servicecidr", "more", ".status.conditions[*].reason"))
         cluster.kubectl("delete", "service", "late")
         wait_for("then it goes", lambda: cluster.kubectl("get", "servicecidr", "more", ok=False).returncode != 0)
 

@@ -32,12 +32,12 @@ sockets, unanswered, held = [], [], []
 
 
 def connect(source, target, kind=socket.SOCK_STREAM):
-    link = socket.socket(socket.AF_INET, kind)
-    sockets.append(link)
-    link.settimeout(harness.slowdown.scaled(10))
-    link.bind((source, 0))
-    link.connect(target)
-    return link
+    connection = socket.socket(socket.AF_INET, kind)
+    sockets.append(connection)
+    connection.settimeout(harness.slowdown.scaled(10))
+    connection.bind((source, 0))
+    connection.connect(target)
+    return connection
 
 
 def close_all():
@@ -74,10 +74,10 @@ def name_server(server):
 
 def silent_server(server):
     """Agrees to upgrades, and otherwise only collects the first bytes of each connection."""
-    link = server.accept()[0]
+    connection = server.accept()[0]
     with contextlib.suppress(OSError):
-        held.append((link, link.recv(4096)))
-        link.sendall(
+        held.append((connection, connection.recv(4096)))
+        connection.sendall(
             b"HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n" if b"Upgrade" in held[-1][1] else b"H"
         )
 
@@ -106,16 +106,16 @@ def start():
 
 
 def dns_connections():
-    def ask(link):
+    def request(connection):
         packet = query("kubernetes.default.svc.cluster.local")
         with contextlib.suppress(ConnectionError):
-            link.sendall(struct.pack(">H", len(packet)) + packet)
-            return link.recv(1500).endswith(socket.inet_aton("10.43.0.1"))
+            connection.sendall(struct.pack(">H", len(packet)) + packet)
+            return connection.recv(1500).endswith(socket.inet_aton("10.43.0.1"))
 
-    wait_for("cluster DNS", lambda: ask(connect(QUIET, DNS)))
+    wait_for("cluster DNS", lambda: request(connect(QUIET, DNS)))
     for _ in range(600):
-        ask(connect(HOSTILE, DNS))
-    check(ask(connect(QUIET, DNS)), "another client's query over TCP")
+        request(connect(HOSTILE, DNS))
+    check(request(connect(QUIET, DNS)), "another client's query over TCP")
     close_all()
 
 
@@ -133,9 +133,9 @@ def dns_forwarding():
 def service_connections():
     def is_relayed(source):
         with contextlib.suppress(OSError):
-            link = connect(source, TCP)
-            link.sendall(b"?")
-            return link.recv(1) == b"H"
+            connection = connect(source, TCP)
+            connection.sendall(b"?")
+            return connection.recv(1) == b"H"
 
     wait_for("the Service", lambda: is_relayed(QUIET))
     check(not all(is_relayed(HOSTILE) for _ in range(1000)), "connections are not limited")
@@ -144,18 +144,18 @@ def service_connections():
 
 
 def service_datagrams():
-    def is_echoed(link):
+    def is_echoed(connection):
         with contextlib.suppress(OSError):
-            link.send(b"?")
-            return link.recv(1) == b"?"
+            connection.send(b"?")
+            return connection.recv(1) == b"?"
 
     wait_for("the Service", lambda: is_echoed(connect(QUIET, UDP, socket.SOCK_DGRAM)))
     for port in range(10_000, 15_000):
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as link:
-            link.settimeout(harness.slowdown.scaled(10))
-            link.bind((HOSTILE, port))
-            link.connect(UDP)
-            check(is_echoed(link), f"flow {port - 10_000} was not relayed")
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as connection:
+            connection.settimeout(harness.slowdown.scaled(10))
+            connection.bind((HOSTILE, port))
+            connection.connect(UDP)
+            check(is_echoed(connection), f"flow {port - 10_000} was not relayed")
     check(is_echoed(connect(QUIET, UDP, socket.SOCK_DGRAM)), "another client's datagram")
 
 
@@ -216,9 +216,9 @@ def mirrored_requests():
 
 def upgraded_connections():
     def tunnel(host):
-        link = connect("127.0.0.1", ("127.0.0.1", 80))
-        link.sendall(f"GET / HTTP/1.1\r\nHost: {host}\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n".encode())
-        return link if b" 101 " in link.recv(4096) else None
+        connection = connect("127.0.0.1", ("127.0.0.1", 80))
+        connection.sendall(f"GET / HTTP/1.1\r\nHost: {host}\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n".encode())
+        return connection if b" 101 " in connection.recv(4096) else None
 
     for namespace in "hostile", "quiet":
         create(namespace, ingress(f"{namespace}-tunnel", backend="silent"))

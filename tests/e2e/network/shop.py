@@ -52,34 +52,34 @@ def visit(server, timeout=20):
 
 
 class TrafficGenerator:
-    """Come again and again through one node, each over a new connection, and count what goes wrong."""
+    """Sends requests to one node in a loop, each on a new connection, and records failures."""
 
     def __init__(self, server):
-        self.server, self.asked, self.failed, self.over = server, 0, [], False
+        self.server, self.requests, self.failed, self.stopped = server, 0, [], False
         self.threads = [threading.Thread(daemon=True, target=self.run) for _ in range(4)]
         for thread in self.threads:
             thread.start()
 
     def run(self):
-        while not self.over:
+        while not self.stopped:
             try:
                 code = visit(self.server)
             except (OSError, http.client.HTTPException) as problem:
                 code = repr(problem)
-            self.asked += 1
+            self.requests += 1
             if code != 200:
                 self.failed.append(code)
             time.sleep(0.02)
 
     def stop(self):
-        self.over = True
+        self.stopped = True
         for thread in self.threads:
             thread.join()
-        check(self.asked > 10, f"only {self.asked} requests")
-        check(not self.failed, f"{len(self.failed)} of {self.asked} requests failed: {self.failed[:3]}")
+        check(self.requests > 10, f"only {self.requests} requests")
+        check(not self.failed, f"{len(self.failed)} of {self.requests} requests failed: {self.failed[:3]}")
 
 
-def the_shop_opens():
+def the_example_is_served():
     a.start()
     token = testbed.command("token", "create", "--agent").stdout.strip()
     for agent in (b, c):
@@ -120,7 +120,7 @@ def the_shop_opens():
     wait_for("every node serves it", open_everywhere, 30)
 
 
-def only_neighbours_talk():
+def network_policies_are_enforced():
     def reaches(one, other):
         done = a.kubectl("-n", "shop", "exec", one, "--", "/skiff", "demo", "get", f"http://{other}/", ok=False)
         return done.returncode == 0 and other in done.stdout
@@ -130,7 +130,7 @@ def only_neighbours_talk():
     check(not reaches("deploy/front", "database"), "the front end reaches the database")
 
 
-def nobody_misses_a_worker():
+def a_node_failure_loses_no_request():
     for worker in (b, c):
         traffic = TrafficGenerator(a)
         try:
@@ -146,5 +146,5 @@ def nobody_misses_a_worker():
         wait_for("all front ends", lambda: len(nodes_of("front")) == 3, 60)
 
 
-STEPS = [the_shop_opens, only_neighbours_talk, nobody_misses_a_worker]
+STEPS = [the_example_is_served, network_policies_are_enforced, a_node_failure_loses_no_request]
 raise SystemExit(harness.run_steps("shop", STEPS, testbed))

@@ -31,19 +31,19 @@ def reaches(node, other):
     )
 
 
-def capture_packets(talk):
-    """All that passes the link of the machine a meanwhile."""
+def capture_packets(send_traffic):
+    """Returns the packets on the link of node a during send_traffic()."""
     every_protocol = 3
-    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(every_protocol)) as wire:
-        wire.bind((a.link, 0))
-        wire.setblocking(False)
-        talk()
-        heard = b""
+    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(every_protocol)) as sock:
+        sock.bind((a.link, 0))
+        sock.setblocking(False)
+        send_traffic()
+        packets = b""
         try:
             while True:
-                heard += wire.recv(65536)
+                packets += sock.recv(65536)
         except BlockingIOError:
-            return heard
+            return packets
 
 
 def key_of(node):
@@ -77,17 +77,17 @@ def a_node_without_a_key_is_sent_nothing():
     a.stop()
     a.start("--pod-network", "wireguard")
     wait_for("a's key", lambda: key_of("a"))
-    heard = capture_packets(lambda: check(not reaches("a", "b"), "b is reached in the clear"))
+    packets = capture_packets(lambda: check(not reaches("a", "b"), "b is reached in the clear"))
     check(
-        socket.inet_aton(pods["a"][0]) + socket.inet_aton(pods["b"][0]) not in heard,
+        socket.inet_aton(pods["a"][0]) + socket.inet_aton(pods["b"][0]) not in packets,
         "a packet between pods was on the wire",
     )
-    told = subprocess.run(
+    output = subprocess.run(
         ["ip", "netns", "exec", a.space, SKIFF, "check", "network", "--kubeconfig", str(a.data / "kubeconfig")],
         capture_output=True,
         text=True,
     ).stdout
-    check("node b cannot reach nodes that use WireGuard" in told, told)
+    check("node b cannot reach nodes that use WireGuard" in output, output)
 
 
 def wireguard_traffic_is_encrypted():

@@ -18,14 +18,14 @@ cluster = harness.Cluster(flags=["--proxy-mode", "userspace"])
 HERE = "10.42.0.1"  # the node's address on the pods' bridge: endpoints are servers in this process
 PORTS = (9001, 9002)
 TCP, STICKY, UDP, EMPTY = "10.43.9.1", "10.43.9.2", "10.43.9.3", "10.43.9.4"
-asked = collections.Counter()  # by port
+request_counts = collections.Counter()  # by port
 
 
 def serve_tcp(port):
     server = socket.create_server((HERE, port), backlog=100)
     while True:
         client = server.accept()[0]
-        asked[port] += 1
+        request_counts[port] += 1
         client.sendall(str(port).encode())
         client.close()
 
@@ -61,16 +61,16 @@ def apply(*objects):
     cluster.kubectl("apply", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
 
 
-def ask(address):
-    """The port of who answered; 0: nobody."""
+def request(address):
+    """Returns the port of the endpoint that responded, or 0."""
     try:
-        with socket.create_connection((address, 80), 3) as link:
-            return int(link.recv(10) or 0)
+        with socket.create_connection((address, 80), 3) as connection:
+            return int(connection.recv(10) or 0)
     except OSError:
         return 0
 
 
-def ask_udp(client):
+def request_udp(client):
     client.settimeout(1)
     try:
         client.sendto(b"?", (UDP, 80))
@@ -93,9 +93,9 @@ def services_route_to_all_endpoints():
         *(endpoint(name, port) for name in ("tcp", "sticky") for port in PORTS),
         *(endpoint("udp", port, protocol="UDP") for port in PORTS),
     )
-    wait_for("both answer", lambda: {ask(TCP) for _ in range(30)} == set(PORTS))
-    wait_for("with affinity one does", lambda: ask(STICKY))
-    check(len({ask(STICKY) for _ in range(30)}) == 1, "a client is led elsewhere in spite of affinity")
+    wait_for("both answer", lambda: {request(TCP) for _ in range(30)} == set(PORTS))
+    wait_for("with affinity one does", lambda: request(STICKY))
+    check(len({request(STICKY) for _ in range(30)}) == 1, "a client is led elsewhere in spite of affinity")
     try:
         socket.create_connection((EMPTY, 80), 3).close()
         check(False, "somebody answers for a service without endpoints")
@@ -105,10 +105,10 @@ def services_route_to_all_endpoints():
 
 def udp_flows_leave_removed_endpoints():
     client = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-    first = wait_for("an answer", lambda: ask_udp(client))
-    check({ask_udp(client) for _ in range(10)} == {first}, "a client's datagrams go here and there")
+    first = wait_for("an answer", lambda: request_udp(client))
+    check({request_udp(client) for _ in range(10)} == {first}, "a client's datagrams go here and there")
     apply(endpoint("udp", first, ready=False, protocol="UDP"))
-    wait_for("the other answers", lambda: ask_udp(client) == sum(PORTS) - first)
+    wait_for("the other answers", lambda: request_udp(client) == sum(PORTS) - first)
 
 
 def the_link_to_service_ips_is_restored():
@@ -123,34 +123,37 @@ def the_link_to_service_ips_is_restored():
         wait_for(
             f"the repair after ip {command}", lambda: cluster.log_file.read_text().count("restored the link") > before
         )
-        wait_for("TCP and UDP", lambda: ask(TCP) and ask_udp(socket.socket(socket.AF_INET, socket.SOCK_DGRAM)))
+        wait_for("TCP and UDP", lambda: request(TCP) and request_udp(socket.socket(socket.AF_INET, socket.SOCK_DGRAM)))
 
 
 def no_request_is_lost_or_misrouted():
-    answers, over = [], threading.Event()
+    responses, over = [], threading.Event()
 
     def visit():
         while not over.is_set():
-            answers.append(ask(TCP))
+            responses.append(request(TCP))
             time.sleep(0.002)
 
     traffic = [threading.Thread(target=visit) for _ in range(4)]
-    for visitor in traffic:
-        visitor.start()
+    for thread in traffic:
+        thread.start()
     try:
         for port in PORTS * 2:
             apply(endpoint("tcp", port, ready=False))
-            wait_for("the removal of the endpoint", lambda: all(ask(TCP) != port for _ in range(100)))
-            before = asked[port]
+            wait_for("the removal of the endpoint", lambda: all(request(TCP) != port for _ in range(100)))
+            before = request_counts[port]
             time.sleep(1)
-            check(asked[port] == before, f"{asked[port] - before} requests for an endpoint that is not ready")
+            check(
+                request_counts[port] == before,
+                f"{request_counts[port] - before} requests for an endpoint that is not ready",
+            )
             apply(endpoint("tcp", port))
-            wait_for("the return of the endpoint", lambda: any(ask(TCP) == port for _ in range(10)))
+            wait_for("the return of the endpoint", lambda: any(request(TCP) == port for _ in range(10)))
     finally:
         over.set()
-        for visitor in traffic:
-            visitor.join()
-    check(len(answers) > 100 and all(answers), f"{answers.count(0)} of {len(answers)} requests had no answer")
+        for thread in traffic:
+            thread.join()
+    check(len(responses) > 100 and all(responses), f"{responses.count(0)} of {len(responses)} requests had no answer")
 
 
 raise SystemExit(

@@ -129,7 +129,7 @@ def a_credential_provider_serves_many_pulls():
     )
     before = len(requests_to("cave"))
     is_ready("three")
-    check(len(requests_to("cave")) == before, "what it said is not kept")
+    check(len(requests_to("cave")) == before, "the credentials were not cached")
 
 
 def a_credential_provider_uses_a_service_account():

@@ -43,7 +43,7 @@ def resource(kind, name, spec):
 
 
 def publish(devices=("gpu-0",)):
-    """What a driver's own controller does, again and again."""
+    """Publishes the ResourceSlice, as a driver's controller does."""
     node = cluster.json("get", "nodes")["items"][0]["metadata"]["name"]
     apply(
         resource(
@@ -154,7 +154,7 @@ def an_unhealthy_device_is_reported():
 
     wait_for("a healthy device", lambda: health() == [("claim:device/gpu", "Healthy", None)])
     driver.send_signal(signal.SIGUSR1)
-    wait_for("a sick device", lambda: health() == [("claim:device/gpu", "Unhealthy", "too hot")])
+    wait_for("an unhealthy device", lambda: health() == [("claim:device/gpu", "Unhealthy", "too hot")])
 
 
 def the_next_waits():

@@ -76,7 +76,7 @@ def no_inode_for_a_container():
 
 def a_pod_has_all_its_processes():
     run("greedy", "(for i in $(busybox seq 50); do sleep 1000 & done); exec sleep 1000")
-    wait_for("its complaint", lambda: "can't fork" in cluster.kubectl("logs", "greedy", ok=False).stdout)
+    wait_for("the fork error", lambda: "can't fork" in cluster.kubectl("logs", "greedy", ok=False).stdout)
     check_bystander_is_healthy()
     cluster.kubectl("delete", "pod", "greedy", "--grace-period=1", "--timeout=60s")
 

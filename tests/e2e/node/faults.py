@@ -129,7 +129,7 @@ def a_killed_shim_terminates_its_pod():
             try:
                 return state(name)[0] and shim_of(name)[0] != shim
             except harness.Failure:
-                return False  # the status is of before
+                return False  # the status is stale
 
         wait_for(f"{name} runs in a new sandbox", moved, 60)
         check("skiff" not in harness.text_of(f"/proc/{child}/cgroup"), f"{name}: a process outlived its shim")
@@ -179,11 +179,11 @@ def many_pods_come_and_go():
     tls.load_cert_chain(str(pki / "admin.crt"), str(pki / "admin.key"))
     api = http.client.HTTPSConnection("127.0.0.1", 6443, context=tls, timeout=30)
 
-    def ask(method, path, body=None):
+    def request(method, path, body=None):
         api.request(method, path, json.dumps(body) if body else None, {"Content-Type": "application/json"})
-        answer = api.getresponse()
-        text = answer.read()
-        check(answer.status < 300, f"{method} {path}: {text[:300]}")
+        response = api.getresponse()
+        text = response.read()
+        check(response.status < 300, f"{method} {path}: {text[:300]}")
         return json.loads(text)
 
     for batch in range(int(os.environ.get("SKIFF_PODS", "100")) // 25):
@@ -191,16 +191,16 @@ def many_pods_come_and_go():
             one = pod(f"many-{batch}-{i}", "", "Never")
             one["metadata"]["labels"] = {"test": "many"}
             one["spec"]["containers"][0].update(image="skiff/demo", command=["/skiff", "version"])
-            ask("POST", path, one)
+            request("POST", path, one)
         many = path + "?labelSelector=test%3Dmany"
         wait_for(
             "they have run",
-            lambda: all(p["status"]["phase"] == "Succeeded" for p in ask("GET", many)["items"]),
+            lambda: all(p["status"]["phase"] == "Succeeded" for p in request("GET", many)["items"]),
             60,
             0.05,
         )
-        ask("DELETE", many)
-        wait_for("they are gone", lambda: not ask("GET", many)["items"], 60, 0.05)
+        request("DELETE", many)
+        wait_for("they are gone", lambda: not request("GET", many)["items"], 60, 0.05)
 
 
 def the_machine_gets_another_address():

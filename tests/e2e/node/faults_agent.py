@@ -17,7 +17,7 @@ harness.fetch_kubectl()
 harness.enter_namespace()
 testbed = TestCluster(agents="b")
 a, b = testbed.servers["a"], testbed.servers["b"]
-spared = set()  # the shim of a pod that nothing shall happen to
+spared = set()  # the shim of the pod that must stay unaffected
 KUBELET = """
 kind: KubeletConfiguration
 podPidsLimit: 30
@@ -153,17 +153,17 @@ def killed_at_every_moment():
     wait_for("no trace", lambda: count_leftovers() == before, 30)
 
 
-def exhaust_resource(what, hog, told):
-    """A pod uses up something of the node's, and has to go; the others stay, and new ones hear why they must wait."""
+def exhaust_resource(what, hog, message):
+    """A pod that exhausts a node resource is evicted. Other pods keep running, and new ones are rejected."""
     apply(pod("hog", hog + "; sleep 1000"))
     wait_for(
         f"the end of a pod that leaves no {what}",
-        lambda: told in events_of("hog") and get("hog")["status"]["phase"] == "Failed",
+        lambda: message in events_of("hog") and get("hog")["status"]["phase"] == "Failed",
         90,
     )
     check(
         is_ready("other") and get("other")["status"]["containerStatuses"][0]["restartCount"] == 0,
-        "the other pod came to harm",
+        "the other pod was affected",
     )
     wait_for("its log", lambda: a.kubectl("logs", "--tail=1", "--since=3s", "other").stdout == "here\n")
     apply(pod("next", "sleep 1000"))

@@ -29,21 +29,21 @@ resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_N
 cluster = RestCluster(users=["hostile", "quiet"])
 cluster.flags[1] = "dns,ingress"  # the value of --disable
 limit_memory(cluster, LIMIT)
-links = []
+connections = []
 
 
 def upgrade(user, subresource, headers):
     """Asks for a stream to the pod in the namespace that is named like the user. Returns the status and the connection."""
-    link = cluster.tls.wrap_socket(socket.create_connection(("127.0.0.1", 6443), 60))
-    links.append(link)
-    link.sendall(
+    connection = cluster.tls.wrap_socket(socket.create_connection(("127.0.0.1", 6443), 60))
+    connections.append(connection)
+    connection.sendall(
         f"GET /api/v1/namespaces/{user}/pods/{subresource} HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer {user}\r\n"
         f"Connection: Upgrade\r\n{headers}\r\n\r\n".encode()
     )
     head = b""
-    while not head.endswith(b"\r\n\r\n") and (byte := link.recv(1)):
+    while not head.endswith(b"\r\n\r\n") and (byte := connection.recv(1)):
         head += byte
-    return int(head[9:12] or 0), link
+    return int(head[9:12] or 0), connection
 
 
 def message(payload, first=0x82):
@@ -65,12 +65,12 @@ class Spdy:
             if tunneled
             else "Upgrade: SPDY/3.1\r\nX-Stream-Protocol-Version: " + protocol
         )
-        self.status, self.link = upgrade(user, subresource, headers)
+        self.status, self.connection = upgrade(user, subresource, headers)
         self.tunneled, self.compressor, self.stream = tunneled, zlib.compressobj(), -1
 
     def send(self, frames):
         with contextlib.suppress(OSError):  # the server may have closed it
-            self.link.sendall(message(frames) if self.tunneled else frames)
+            self.connection.sendall(message(frames) if self.tunneled else frames)
 
     def syn_stream(self, *fields):
         self.stream += 2
@@ -95,36 +95,38 @@ class Spdy:
         return struct.pack(">II", self.stream, len(payload)) + payload
 
 
-def read_until(link, wanted=None):
+def read_until(connection, wanted=None):
     """Returns whether `wanted` arrived before the end of the connection."""
     seen = b""
     with contextlib.suppress(ConnectionError):
-        while part := link.recv(65536):
+        while part := connection.recv(65536):
             seen += part
             if wanted and wanted in seen:
                 return True
     return False
 
 
-def fill(link, chunk):
+def fill(connection, chunk):
     """Sends until the connection takes no more, or a megabyte."""
-    link.settimeout(0)
+    connection.settimeout(0)
     with contextlib.suppress(OSError):
         for _ in range((1 << 20) // len(chunk)):
-            link.sendall(chunk)
+            connection.sendall(chunk)
 
 
 def others_are_served():
     check(cluster.process.poll() is None, "the server ended")
-    status, link = upgrade("quiet", "box/exec?command=echo&command=served&stdout=1", WEBSOCKET + "v5.channel.k8s.io")
-    check(status == 101 and read_until(link, b"served"), f"another tenant's exec: status {status}")
+    status, connection = upgrade(
+        "quiet", "box/exec?command=echo&command=served&stdout=1", WEBSOCKET + "v5.channel.k8s.io"
+    )
+    check(status == 101 and read_until(connection, b"served"), f"another tenant's exec: status {status}")
     forward = Spdy("quiet")
     forward.send(forward.pair(80) + forward.data(b"GET / HTTP/1.0\r\n\r\n"))
-    check(read_until(forward.link, b"busybox says hello"), "another tenant's port-forward")
+    check(read_until(forward.connection, b"busybox says hello"), "another tenant's port-forward")
     peak = int(re.search(r"VmHWM:\s*(\d+)", harness.text_of(f"/proc/{cluster.process.pid}/status"))[1]) << 10
     harness.check_memory(peak < LIMIT * 3 // 4, f"the server used {peak >> 20} MiB")
-    while links:
-        links.pop().close()
+    while connections:
+        connections.pop().close()
 
 
 def start():
@@ -152,7 +154,7 @@ def repeated_header_names():
             spdy = Spdy("hostile", **options)
             check(spdy.status == 101, f"{options}: status {spdy.status}")
             spdy.send(spdy.syn_stream((b"n" * size, bytes(size))))
-            read_until(spdy.link)
+            read_until(spdy.connection)
     others_are_served()
 
 
@@ -160,14 +162,14 @@ def unpaired_streams():
     for size, refusal in (8000, b"request ID is too long"), (200, b"too many exec, attach and port-forward streams"):
         spdy = Spdy("hostile")
         spdy.send(b"".join(spdy.half(b"error", 80, b"%d" % i + b"x" * size) for i in range(1000)))
-        check(read_until(spdy.link, refusal), f"request IDs of {size} bytes were not refused")
+        check(read_until(spdy.connection, refusal), f"request IDs of {size} bytes were not refused")
     others_are_served()
 
 
 def stalled_connections():
     spdy = Spdy("hostile")
     spdy.send(b"".join(spdy.pair(81) + spdy.data(bytes(1000)) for _ in range(400)))
-    check(read_until(spdy.link, b"too many exec, attach and port-forward streams"), "no connection was refused")
+    check(read_until(spdy.connection, b"too many exec, attach and port-forward streams"), "no connection was refused")
     others_are_served()
     status, _ = upgrade(
         "hostile", "box/portforward?ports=" + ",".join(["80"] * 20_000), WEBSOCKET + "v4.channel.k8s.io"
@@ -178,13 +180,13 @@ def stalled_connections():
 def unfinished_messages():
     """The process never reads, so these sessions do not notice that their clients leave. Only another tenant's need ends them."""
     for _ in range(2 * SESSIONS):
-        status, link = upgrade(
+        status, connection = upgrade(
             "hostile", "box/exec?command=sleep&command=1000&stdin=1", WEBSOCKET + "v4.base64.channel.k8s.io"
         )
         if status != 101:
             break
-        link.sendall(message(b"0", first=0x01))
-        fill(link, message(b"A" * 60_000, first=0x00))
+        connection.sendall(message(b"0", first=0x01))
+        fill(connection, message(b"A" * 60_000, first=0x00))
     check(status == 429, f"status {status}")
     descriptors = open_pipes()
     others_are_served()

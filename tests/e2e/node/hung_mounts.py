@@ -143,11 +143,11 @@ def start():
 NEW_PODS = [f"{kind}{i}" for kind in ("checked", "plain", "part", "local") for i in MANY]
 
 
-def request_of_kubelet(verb, path, *words):
+def request_of_kubelet(verb, path, *args):
     url = f"/api/v1/nodes/{node_name()}/proxy/{path}"
     kubectl = [harness.tools_dir() / "kubectl", "--kubeconfig", node.kubeconfig]
     clients.append(
-        subprocess.Popen([*kubectl, verb, "--raw", url, *words], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+        subprocess.Popen([*kubectl, verb, "--raw", url, *args], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     )
     return clients[-1].stdout
 
@@ -220,7 +220,7 @@ def other_pods_go_on():
 def snapshots_and_imports_wait_alone():
     commands = [["image", "import", HUNG / f"d{i}/image.tar"] for i in MANY] + [["snapshot", "save", HOME / "saved"]]
     waiting = [
-        subprocess.Popen([node.skiff, *words, "--data-dir", node.data], stderr=subprocess.DEVNULL) for words in commands
+        subprocess.Popen([node.skiff, *args, "--data-dir", node.data], stderr=subprocess.DEVNULL) for args in commands
     ]
     try:
         check_other_work_proceeds("beside-imports")

@@ -140,8 +140,11 @@ def older_kernels():
             done = subprocess.run(
                 [*isolated, node.skiff, *command], preexec_fn=kernel, capture_output=True, text=True, timeout=120
             )
-            said = done.stdout + done.stderr
-            check(done.returncode > 0 and "requires Linux 5.10" in said, f"{kernel.__name__}: {command}: {said[-500:]}")
+            output = done.stdout + done.stderr
+            check(
+                done.returncode > 0 and "requires Linux 5.10" in output,
+                f"{kernel.__name__}: {command}: {output[-500:]}",
+            )
 
 
 STEPS = [start, same_views, volumes, propagation, protected_host_files, many_layers, newer_features_are_refused]

@@ -31,10 +31,10 @@ plugins = {}
 
 
 class Plugin:
-    def __init__(self, name, *words):
+    def __init__(self, name, *args):
         self.log = cluster.data / f"{name}.log"
         self.process = subprocess.Popen(
-            [PYTHON, str(harness.ROOT / "tests" / "support" / "plugins.py"), *words],
+            [PYTHON, str(harness.ROOT / "tests" / "support" / "plugins.py"), *args],
             stdout=open(self.log, "ab"),
             stderr=subprocess.STDOUT,
         )
@@ -195,8 +195,10 @@ def a_claim_is_attached_staged_and_mounted():
             {"volumeMounts": [{"name": "d", "mountPath": "/d"}]},
         ),
     )
-    asked = wait_for("a VolumeAttachment", attach_all)
-    check(asked["attacher"] == DRIVER and asked["source"] == {"persistentVolumeName": "data"}, str(asked))
+    attachment = wait_for("a VolumeAttachment", attach_all)
+    check(
+        attachment["attacher"] == DRIVER and attachment["source"] == {"persistentVolumeName": "data"}, str(attachment)
+    )
     ready("one")
     staged = plugins["driver"].calls("stage")[0]
     check(
@@ -433,7 +435,7 @@ def a_driver_returns_an_error():
     )
     why = "rpc error: code = NotFound desc = volume missing: 100% gone"
     wait_for(
-        "its words as an event",
+        "an Event with the driver's error",
         lambda: why in cluster.kubectl("get", "events", "-o", "jsonpath={.items[*].message}").stdout,
         30,
     )
@@ -449,8 +451,8 @@ def devices_are_given_to_containers():
         return status["capacity"].get("example.test/gpu"), status["allocatable"].get("example.test/gpu")
 
     wait_for("two devices", lambda: amounts() == ("2", "2"))
-    asks = {"resources": {"limits": {"example.test/gpu": "2"}}}
-    apply(pod("worker", container=asks), pod("later", container=asks))
+    two_gpus = {"resources": {"limits": {"example.test/gpu": "2"}}}
+    apply(pod("worker", container=two_gpus), pod("later", container=two_gpus))
     ready("worker")
     seen = cluster.kubectl(
         "exec", "worker", "--", "sh", "-c", "echo $TEST_DEVICES; test -c /dev/test-device && echo there"
@@ -466,11 +468,11 @@ def devices_are_given_to_containers():
     check(cluster.json("get", "pod", "later")["status"]["phase"] == "Pending", "there was no device left")
     cluster.kubectl("delete", "pod", "worker")
     ready("later")
-    init = [{"name": "init", "image": "local/busybox:1", "command": ["true"], **asks}]
+    init = [{"name": "init", "image": "local/busybox:1", "command": ["true"], **two_gpus}]
     apply(pod("bound", initContainers=init, nodeName=node_name()))
     wait_for("a rejection", lambda: cluster.json("get", "pod", "bound")["status"]["phase"] == "Failed")
     os.kill(plugins["gpus"].process.pid, signal.SIGUSR1)
-    wait_for("one that is ill", lambda: amounts() == ("2", "1"))
+    wait_for("an unhealthy device", lambda: amounts() == ("2", "1"))
 
 
 def a_restart_releases_the_devices_of_deleted_pods():

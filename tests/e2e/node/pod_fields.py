@@ -382,7 +382,7 @@ def reason(p):
 
 
 ON_42 = [{"action": "Restart", "exitCodes": {"operator": "In", "values": [42]}}]
-MESSAGE = {"terminationMessagePath": "/tmp/said"}
+MESSAGE = {"terminationMessagePath": "/tmp/message"}
 # Test name, pod spec and expected status.
 SEEN_IN_STATUS = [
     (
@@ -406,7 +406,7 @@ SEEN_IN_STATUS = [
     ),
     (
         "terminationMessagePath",
-        pod(sh("echo bye > /tmp/said", **MESSAGE)),
+        pod(sh("echo bye > /tmp/message", **MESSAGE)),
         lambda p: state(p).get("terminated", {}).get("message") == "bye\n",
     ),
     (
@@ -527,8 +527,8 @@ def start_server():
     cluster.flags += ["--kubelet-config", str(cluster.data / "kubelet.yaml")]
     (cluster.data / "preload").mkdir()
     archive = str(cluster.data / "preload" / "busybox.tar")
-    people = {"etc/passwd": b"ann:x:1000:1000::/:/bin/sh\n", "etc/group": b"extra:x:5000:ann\n"}
-    harness.docker_archive(archive, IMAGE, ["sh"], layers=[harness.busybox_rootfs(), harness.layer_of(**people)])
+    accounts = {"etc/passwd": b"ann:x:1000:1000::/:/bin/sh\n", "etc/group": b"extra:x:5000:ann\n"}
+    harness.docker_archive(archive, IMAGE, ["sh"], layers=[harness.busybox_rootfs(), harness.layer_of(**accounts)])
     cluster.start(90)  # an emulated machine takes its time
     wait_for(
         "a ready node", lambda: " Ready " in cluster.kubectl("get", "nodes", "-l", "disk=fast", "--no-headers").stdout
@@ -562,7 +562,7 @@ def apply(rows, prefix):
         cluster.kubectl("create", "-f", "-", stdin="\n---\n".join(json.dumps(i) for i in items))
 
 
-def everything_shows():
+def every_field_takes_effect():
     apply(SEEN_INSIDE, "row")
     apply(SEEN_IN_STATUS, "status")
     bad = []
@@ -760,19 +760,19 @@ def readiness_follows_redirects_to_the_end():
 
 def prestop_runs_before_the_end():
     mounts = [{"name": "host", "mountPath": "/out"}]
-    told = cluster.data / "told"
-    told.mkdir()
+    directory = cluster.data / "prestop"
+    directory.mkdir()
     hook = {"preStop": {"exec": {"command": ["sh", "-c", "echo hook > /out/hook"]}}}
     run_pod(
         "ends",
         pod(
             sh("trap 'exit 0' TERM; sleep 1000 & wait", lifecycle=hook, volumeMounts=mounts),
-            volumes=[{"name": "host", "hostPath": {"path": str(told)}}],
+            volumes=[{"name": "host", "hostPath": {"path": str(directory)}}],
             terminationGracePeriodSeconds=30,
         ),
     )
     cluster.kubectl("delete", "pod", "ends")
-    check((told / "hook").read_text() == "hook\n", "the hook did not run")
+    check((directory / "hook").read_text() == "hook\n", "the hook did not run")
 
 
 def a_claim_is_for_one_pod_alone():
@@ -805,11 +805,11 @@ def a_claim_is_for_one_pod_alone():
 def a_disk_is_formatted_once():
     file = cluster.data / "disk"
     file.write_bytes(bytes(16 << 20))
-    made = subprocess.run(["losetup", "--find", "--show", str(file)], capture_output=True, text=True)
-    if made.returncode != 0:
+    done = subprocess.run(["losetup", "--find", "--show", str(file)], capture_output=True, text=True)
+    if done.returncode != 0:
         harness.skip_case("needs loop devices")
         return
-    device = made.stdout.strip()
+    device = done.stdout.strip()
     try:
         common = {"storageClassName": "disks", "accessModes": ["ReadWriteOnce"]}
         here = {"required": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "disk", "operator": "Exists"}]}]}}
@@ -900,27 +900,27 @@ def the_node_reports_resource_usage():
 
 
 def the_machine_is_shut_down():
-    """Pods are ended in good order, and their statuses say why."""
+    """Pods are terminated gracefully, and their statuses give the reason."""
     run_pod(
-        "told",
+        "graceful",
         pod(
             sh("trap 'echo bye; exit 0' TERM; echo > /tmp/ready; while true; do sleep 0.1; done"),
             terminationGracePeriodSeconds=5,
         ),
     )
-    cluster.kubectl("exec", "told", "--", "sh", "-c", "until test -e /tmp/ready; do sleep 0.1; done")
+    cluster.kubectl("exec", "graceful", "--", "sh", "-c", "until test -e /tmp/ready; do sleep 0.1; done")
     (cluster.data / "bin" / "systemctl.down").touch()
     cluster.stop()
     check(not cluster.shims() or not harness.children_of(cluster.shims()[0]), "a pod still runs")
     (cluster.data / "bin" / "systemctl.down").unlink()
     cluster.start()
-    status = cluster.get_pod("told")["status"]
+    status = cluster.get_pod("graceful")["status"]
     check(status.get("reason") == "Terminated" and "node shutdown" in status["message"], f"{status}")
     # The API is ready a moment before the node is.
-    wait_for("its last log line", lambda: cluster.kubectl("logs", "told", ok=False).stdout == "bye\n")
+    wait_for("its last log line", lambda: cluster.kubectl("logs", "graceful", ok=False).stdout == "bye\n")
 
 
-def volumes_of_servers():
+def network_volumes():
     def share(path, **more):
         return {"nfs": {"server": "files.test", "path": path, **more}}
 
@@ -960,8 +960,8 @@ def volumes_of_servers():
     run_pod("shares", volume_pod(reads, share("/export", readOnly=True), {"mountPath": "/v"}))
     run_pod("claims", volume_pod(reads, {"persistentVolumeClaim": {"claimName": "files"}}, {"mountPath": "/v"}))
     wait_for("what one wrote and the other reads", lambda: cluster.kubectl("logs", "claims").stdout.endswith("more\n"))
-    asked = (cluster.data / "bin" / "mount.nfs.log").read_text().splitlines()
-    check([line.rpartition(" -o ")[2] for line in asked] == ["ro", "hard,nfsvers=4.1"], f"{asked}")
+    calls = (cluster.data / "bin" / "mount.nfs.log").read_text().splitlines()
+    check([line.rpartition(" -o ")[2] for line in calls] == ["ro", "hard,nfsvers=4.1"], f"{calls}")
     cluster.kubectl("delete", "pod", "shares", "claims")
     check(
         not [line for line in open("/proc/mounts") if "/volumes/kubernetes.io~nfs/" in line], "a share is still mounted"
@@ -991,8 +991,8 @@ def volumes_of_servers():
 
 STEPS = [
     start_server,
-    everything_shows,
-    volumes_of_servers,
+    every_field_takes_effect,
+    network_volumes,
     an_ephemeral_container_joins,
     a_running_pod_is_resized,
     pod_level_resources_are_resized,

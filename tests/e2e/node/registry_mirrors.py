@@ -129,7 +129,7 @@ def responses_without_length_type_or_digest():
     pull("any.test", "plain")
 
 
-def a_mirror_is_told_the_registry():
+def a_mirror_receives_the_registry_name():
     check("/v2/plain/manifests/1?ns=any.test" in requests, str(requests))
 
 
@@ -278,7 +278,7 @@ try:
         [
             start,
             responses_without_length_type_or_digest,
-            a_mirror_is_told_the_registry,
+            a_mirror_receives_the_registry_name,
             an_endpoint_with_a_project_path,
             an_endpoint_without_a_scheme,
             a_private_ca_and_public_blob_storage,

@@ -26,9 +26,9 @@ def make(version, kind, name, **fields):
     return {"apiVersion": version, "kind": kind, "metadata": {"name": name}, **fields}
 
 
-def send(*words, body):
+def send(*args, body):
     """Returns kubectl's error, or ""."""
-    return cluster.kubectl(*words, "-f", "-", stdin=json.dumps(body), ok=False).stderr
+    return cluster.kubectl(*args, "-f", "-", stdin=json.dumps(body), ok=False).stderr
 
 
 def read(pod, path):
@@ -107,7 +107,7 @@ def trust_bundles_are_mounted_and_updated():
     check("not permitted to attest" in send("create", "--as=writer", body=bundle("c", one)), "without the permission")
 
 
-def answer(request, key_of=None):
+def with_certificate(request, key_of=None):
     """The request with the status that a signer would write."""
     (home / "csr").write_bytes(base64.b64decode((key_of or request)["spec"]["stubPKCS10Request"]))
     ca = "-CA", home / "one.crt", "-CAkey", home / "one.key"
@@ -157,11 +157,14 @@ def pods_get_certificates():
     cluster.apply(projecting("holder", *map(certificate, KEY_TYPES)))
     requests = requests_of("holder", len(KEY_TYPES))
     replace = "replace", "--subresource=status"
-    check("not for the requested key" in send(*replace, body=answer(requests[0], requests[1])), "another key")
-    check("not permitted to sign" in send(*replace, "--as=writer", body=answer(requests[0])), "without the permission")
+    check("not for the requested key" in send(*replace, body=with_certificate(requests[0], requests[1])), "another key")
+    check(
+        "not permitted to sign" in send(*replace, "--as=writer", body=with_certificate(requests[0])),
+        "without the permission",
+    )
     check(cluster.json("get", "pod", "holder")["status"]["phase"] == "Pending", "it started without a certificate")
     for request in requests:
-        check(not (problem := send(*replace, body=answer(request))), problem)
+        check(not (problem := send(*replace, body=with_certificate(request))), problem)
     for key_type, description in KEY_TYPES.items():
         (home / "got").write_text(wait_for("the certificate", lambda: read("holder", key_type), 90))
         check(description in openssl("pkey", "-in", home / "got", "-text", "-noout"), key_type)
@@ -188,15 +191,15 @@ def nodes_request_only_for_their_pods():
     for field in "podUID", "nodeUID", "serviceAccountUID", "serviceAccountName", "podName":
         check("Forbidden" in refusal(own, **{field: "trust"}), field)
     check("no podCertificate volume" in refusal(own, signerName="example.com/other"), "another signer")
-    for words in [request["metadata"]["name"]], []:
-        check("Forbidden" in cluster.kubectl("get", "podcertificaterequests", *words, *other, ok=False).stderr, words)
+    for args in [request["metadata"]["name"]], []:
+        check("Forbidden" in cluster.kubectl("get", "podcertificaterequests", *args, *other, ok=False).stderr, args)
 
 
 def a_denial_is_reported():
     cluster.apply(projecting("denied", certificate("ECDSAP256", userAnnotations={"example.com/a": "b"})))
     [request] = requests_of("denied", 1)
     check(request["spec"]["unverifiedUserAnnotations"] == {"example.com/a": "b"}, request)
-    denial = {**answer(request)["status"]["conditions"][0], "type": "Denied", "message": "not today"}
+    denial = {**with_certificate(request)["status"]["conditions"][0], "type": "Denied", "message": "not today"}
     check(not send("replace", "--subresource=status", body={**request, "status": {"conditions": [denial]}}), "deny")
     wait_for("the Event", lambda: "not today" in cluster.kubectl("get", "events").stdout, 60)
 

@@ -48,8 +48,8 @@ def timed_out_probes():
     container["readinessProbe"] = {"exec": {"command": ["sh", "-c", script]}, "periodSeconds": 1, "timeoutSeconds": 2}
     node.create_pod("probed", containers=[container])
     node.wait_until_ready("probed")
-    for words in sleeps:
-        wait_for(f"the end of {words}", lambda: not process_with(*words))
+    for args in sleeps:
+        wait_for(f"the end of {args}", lambda: not process_with(*args))
 
 
 STEPS = [start, seccomp_default, every_listed_handler_runs, timed_out_probes]

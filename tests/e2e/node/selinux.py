@@ -102,12 +102,12 @@ def a_pod_has_its_label_and_its_files():
     create("one", {"level": "s0:c1,c2"}, {"emptyDir": {}})
     labels = output_of("one", "cat /proc/1/attr/current /proc/self/attr/current")
     check(labels.split() == ["system_u:system_r:box_t:s0:c1,c2"] * 2, labels)
-    trouble = output_of(
+    errors = output_of(
         "one",
         "cat /etc/hosts /etc/resolv.conf /var/run/secrets/*/*/token >/dev/null;"
         "for f in /v/word /new /dev/shm/new /dev/termination-log; do echo mine >$f; done",
     )
-    check(not trouble, trouble)
+    check(not errors, errors)
 
 
 def other_levels_are_kept_out():

@@ -52,7 +52,7 @@ def pod(name, **container):
 
 
 def each_protocol(test):
-    """The same test twice: kubectl reads from its environment what to speak."""
+    """Runs the test over WebSocket and over SPDY, which kubectl selects by environment variables."""
 
     def both():
         for protocol in ({}, SPDY):
@@ -71,8 +71,8 @@ def command(*args):
     return [str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(cluster.kubeconfig)] + list(args)
 
 
-def exec_in(*words, **kwargs):
-    return cluster.kubectl("exec", "box", *words, **kwargs)
+def exec_in(*args, **kwargs):
+    return cluster.kubectl("exec", "box", *args, **kwargs)
 
 
 def start():
@@ -118,7 +118,7 @@ def stdin_ends():
 
 @each_protocol
 def output_waits_for_its_reader():
-    """Whoever does not read holds the process up, not the server's memory."""
+    """A client that does not read blocks the process, and the server does not buffer its output."""
     script = f"while true; do echo 0123456789abcdef; done # {os.getpid()}"
     reader = subprocess.Popen(command("exec", "box", "--", "sh", "-c", script), stdout=subprocess.PIPE)
     reader.stdout.read(100_000)
@@ -147,7 +147,7 @@ def resident():
 
 
 def in_terminal(args, talk):
-    """Runs kubectl in a terminal of 100 x 30; talk(read_until, type) is the person before it."""
+    """Runs kubectl in a terminal of 100 x 30; talk(read_until, type_in, terminal) acts as the user."""
     child, terminal = pty.fork()
     if child == 0:
         os.execv(args[0], args)
@@ -223,17 +223,17 @@ def a_port_is_forwarded():
             check(line, "kubectl ended: " + forward.stderr.read() if not line else "")
             ports += [int(p) for p in re.findall(r"127.0.0.1:(\d+)", line)]
         check(http_get("127.0.0.1", ports[0])[1] == "busybox says hello\n", "the page")
-        answers = []
+        statuses = []
 
-        def ask():
-            answers.append(http_get("127.0.0.1", ports[0], timeout=20)[0])
+        def request():
+            statuses.append(http_get("127.0.0.1", ports[0], timeout=20)[0])
 
-        traffic = [threading.Thread(target=ask) for _ in range(30)]
-        for visitor in traffic:
-            visitor.start()
-        for visitor in traffic:
-            visitor.join()
-        check(answers == [200] * 30, f"{answers}")
+        traffic = [threading.Thread(target=request) for _ in range(30)]
+        for thread in traffic:
+            thread.start()
+        for thread in traffic:
+            thread.join()
+        check(statuses == [200] * 30, f"{statuses}")
         try:
             http_get("127.0.0.1", ports[1])
             check(False, "nobody listens on port 9")
@@ -242,7 +242,7 @@ def a_port_is_forwarded():
     finally:
         forward.terminate()
         errors = forward.communicate()[1]
-    check("Connection refused" in errors, f"what went wrong is told: {errors!r}")
+    check("Connection refused" in errors, f"the error is not reported: {errors!r}")
 
 
 @each_protocol
@@ -264,7 +264,7 @@ def attached():
         time.sleep(0.5)
         type_in("there\n")
         read_until("got there")
-        raise Detached  # kubectl knows no keys for that: it is ended
+        raise Detached  # kubectl has no detach key sequence
 
     try:
         in_terminal(command("attach", "-it", "typed"), type_a_line)
@@ -310,16 +310,16 @@ class Proxy:
 
     def websocket(self, path, protocol):
         """Reads the server's messages until its close frame."""
-        wire = socket.create_connection(("127.0.0.1", self.port), 20)
+        sock = socket.create_connection(("127.0.0.1", self.port), 20)
         key = base64.b64encode(os.urandom(16)).decode()
-        wire.sendall(
+        sock.sendall(
             (
                 f"GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
                 f"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {key}\r\n"
                 f"Sec-WebSocket-Protocol: {protocol}\r\n\r\n"
             ).encode()
         )
-        file = wire.makefile("rb")
+        file = sock.makefile("rb")
         head = b"".join(iter(file.readline, b"\r\n")).decode()
         check(" 101 " in head and f"sec-websocket-protocol: {protocol}" in head.lower(), head)
         messages = []

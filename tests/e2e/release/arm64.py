@@ -23,8 +23,8 @@ def emulated(folder):
 
 
 def check_commands(skiff):
-    def run(*words):
-        return subprocess.run([skiff, *words], capture_output=True, text=True, timeout=120)
+    def run(*args):
+        return subprocess.run([skiff, *args], capture_output=True, text=True, timeout=120)
 
     version = run("version")
     check(version.returncode == 0 and version.stdout.startswith("skiff v1."), version)

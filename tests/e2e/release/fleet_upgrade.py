@@ -34,7 +34,7 @@ seen = {}
 
 
 def kubectl(arguments):
-    return first.types(f"kubectl --kubeconfig /var/lib/skiff/kubeconfig {arguments}")
+    return first.shell(f"kubectl --kubeconfig /var/lib/skiff/kubeconfig {arguments}")
 
 
 def get(arguments):
@@ -47,12 +47,12 @@ def create(document):
 
 
 def service_processes():
-    return {name: m.types("systemctl show -p MainPID --value skiff").strip() for name, m in machines.items()}
+    return {name: m.shell("systemctl show -p MainPID --value skiff").strip() for name, m in machines.items()}
 
 
 def releases():
     """What the running binaries end with."""
-    return {n: machines[n].types(f"tail -c 5 /proc/{pid}/exe") for n, pid in service_processes().items()}
+    return {n: machines[n].shell(f"tail -c 5 /proc/{pid}/exe") for n, pid in service_processes().items()}
 
 
 def containers():
@@ -69,9 +69,9 @@ def a_cluster_runs_pods():
     flags = "-- --cluster-init" if CONTROLLER else ""
     for name, machine in machines.items():
         role = "--agent" if name == "agent" else ""
-        machine.types(f"printf 0.1.0 >> bin/skiff; skiff install {role} {flags}")
-        machine.types(f"for archive in {first.home}/*.tar; do skiff image import $archive; done")
-        token = re.search(r"skiff10::\S+", first.types("skiff token create"))[0]
+        machine.shell(f"printf 0.1.0 >> bin/skiff; skiff install {role} {flags}")
+        machine.shell(f"for archive in {first.home}/*.tar; do skiff image import $archive; done")
+        token = re.search(r"skiff10::\S+", first.shell("skiff token create"))[0]
         flags = f"-- --server https://{first.ip}:6443 --token {token}"
     wait_for("the ServiceAccount", lambda: get("serviceaccount default"))
     for name in NAMES:
@@ -97,7 +97,7 @@ def run_pod(node, version, **spec):
     try:
         phase = wait_for("the end", lambda: {get("pod upgrade")["status"]["phase"]} & {"Succeeded", "Failed"}, 240, 1)
     except harness.Failure:
-        print(kubectl("describe pod upgrade"), kubectl("logs upgrade"), machines[node].types("ps -e f -o wchan,args"))
+        print(kubectl("describe pod upgrade"), kubectl("logs upgrade"), machines[node].shell("ps -e f -o wchan,args"))
         raise
     log = wait_for("its log", lambda: kubectl("logs upgrade || true"))
     kubectl("delete pod upgrade")
@@ -105,7 +105,7 @@ def run_pod(node, version, **spec):
 
 
 def set_version(plan, version):
-    first.types(from_guide("delete jobs --field-selector").replace("skiff-servers", plan).replace("0.1.1", version))
+    first.shell(from_guide("delete jobs --field-selector").replace("skiff-servers", plan).replace("0.1.1", version))
 
 
 def plan_reaches(plan, version, reason):
@@ -142,9 +142,9 @@ def install_controller():
     layer = subprocess.check_output(["tar", "c", "-C", CONTROLLER, "system-upgrade-controller"])
     harness.docker_archive(archive, image, ["/system-upgrade-controller"], layers=[layer])
     for name in PLANS["skiff-servers"]:
-        machines[name].types(f"skiff image import {archive}")
+        machines[name].shell(f"skiff image import {archive}")
     kubectl(f"apply -k {CONTROLLER}")
-    first.types(from_guide("set env"), seconds=300)
+    first.shell(from_guide("set env"), seconds=300)
 
 
 def the_installed_release_changes_nothing():
@@ -164,7 +164,7 @@ def a_pod_without_the_processes_of_the_host_is_refused():
 def a_failed_upgrade_is_rolled_back():
     servers = [machines[name] for name in PLANS["skiff-servers"]]
     for server in servers:  # the service fails for as long as its binary is a new one
-        server.types(f"printf '[Service]\\nExecStartPre=test {INSTALLED} -ef {INSTALLED}.previous\\n' > {FAULT}")
+        server.shell(f"printf '[Service]\\nExecStartPre=test {INSTALLED} -ef {INSTALLED}.previous\\n' > {FAULT}")
     before = service_processes()
     if CONTROLLER:
         set_version("skiff-servers", "0.1.1")
@@ -177,9 +177,9 @@ def a_failed_upgrade_is_rolled_back():
     check(len(service_processes().items() - before.items()) == 1, "it did not stop at the first server")
     check(set(releases().values()) == {"0.1.0"}, releases())
     for server in servers:
-        server.types(f"rm {FAULT}")
+        server.shell(f"rm {FAULT}")
     if CONTROLLER:
-        first.types(from_guide("delete jobs -l"))
+        first.shell(from_guide("delete jobs -l"))
 
 
 def move(version, *plans):
@@ -190,7 +190,7 @@ def move(version, *plans):
         check(releases() == expected, releases())
     check(wait_for("the pods", containers, 60) == seen["containers"], "a pod was restarted")
     for machine in machines.values():
-        check("from=pod" not in machine.types("cat /etc/skiff.yaml"), "the pod's environment was saved")
+        check("from=pod" not in machine.shell("cat /etc/skiff.yaml"), "the pod's environment was saved")
 
 
 def servers_and_then_agents_are_upgraded():
@@ -202,12 +202,12 @@ def agents_and_then_servers_go_back():
 
 
 def the_binary_from_before_can_be_installed_by_hand():
-    machines["agent"].types(f"{INSTALLED}.previous install")
+    machines["agent"].shell(f"{INSTALLED}.previous install")
     check(releases()["agent"] == "0.1.1", releases())
 
 
 def another_kind_of_installation_is_refused():
-    machines["agent"].types("rm /etc/systemd/system/skiff.service")
+    machines["agent"].shell("rm /etc/systemd/system/skiff.service")
     phase, log = run_pod("agent", "0.1.1")
     check(phase == "Failed" and "in the way that it was installed" in log, log)
 

@@ -22,8 +22,8 @@ FLAGS = {
 }
 
 
-def output(*words):
-    return subprocess.run(words, capture_output=True, text=True, check=True).stdout
+def output(*args):
+    return subprocess.run(args, capture_output=True, text=True, check=True).stdout
 
 
 def the_binary_is_a_static_pie():
@@ -74,12 +74,12 @@ def no_host_library_is_loaded():
         (home / "skiff").chmod(0o755)
         env = {"PATH": os.environ["PATH"], "HOME": directory}
 
-        def run(*words):
+        def run(*args):
             """Runs a command as a user that /etc/passwd lacks."""
             script = """set -e; for file in nsswitch.conf subuid subgid ssl/openssl.cnf; do mount --bind "${file##*/}" /etc/$file; done
                 exec setpriv --reuid 23456 --regid 23456 --clear-groups "$@" """
             return subprocess.run(
-                ["unshare", "--mount", "sh", "-c", script, "sh", "env", f"LD_LIBRARY_PATH={home}", *words],
+                ["unshare", "--mount", "sh", "-c", script, "sh", "env", f"LD_LIBRARY_PATH={home}", *args],
                 env=env,
                 cwd=home,
                 capture_output=True,

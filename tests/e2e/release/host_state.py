@@ -86,10 +86,10 @@ class Teardown:
         host.remove()
 
 
-def skiff(*words, ok=True, **more):
+def skiff(*args, ok=True, **more):
     more.setdefault("stdin", None if "input" in more else subprocess.DEVNULL)
-    done = subprocess.run(["skiff", *map(str, words)], capture_output=True, text=True, timeout=120, **more)
-    check(not ok or done.returncode == 0, f"skiff {words}: {done.stdout}{done.stderr}")
+    done = subprocess.run(["skiff", *map(str, args)], capture_output=True, text=True, timeout=120, **more)
+    check(not ok or done.returncode == 0, f"skiff {args}: {done.stdout}{done.stderr}")
     return done
 
 
@@ -262,8 +262,8 @@ def uninstall_without_a_service_manager_keeps_foreign_files():
     (DISK / "storage.new").mkdir()
     skiff("uninstall", "--data-dir", DISK, "--keep-data")
     check((DISK / "state.db").exists() and not localnet() and "skiff0" not in sh("ip link"), "--keep-data")
-    said = skiff("uninstall", "--data-dir", DISK).stdout
-    check("logs, photos, state.db.backup, storage.new" in said, said)
+    output = skiff("uninstall", "--data-dir", DISK).stdout
+    check("logs, photos, state.db.backup, storage.new" in output, output)
     (DISK / "state.db.backup").unlink()
     (DISK / "storage.new").rmdir()
     check(DISK.stat().st_mode & 0o77 == 0, "a directory that skiff shared with its owner was opened to others")

@@ -47,17 +47,17 @@ def prepare():
     os.environ["PATH"] = f"{program.parent}:{os.environ['PATH']}"
 
 
-def skiff(program, *words, ok=True, **environment):
+def skiff(program, *args, ok=True, **environment):
     done = subprocess.run(
-        [program, *words], env=dict(os.environ, **environment), capture_output=True, text=True, timeout=120
+        [program, *args], env=dict(os.environ, **environment), capture_output=True, text=True, timeout=120
     )
     check(not ok or done.returncode == 0, done.stdout + done.stderr)
     return done
 
 
-def kubectl(*words, **more):
+def kubectl(*args, **more):
     return subprocess.run(
-        [str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(data / "kubeconfig"), *words],
+        [str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(data / "kubeconfig"), *args],
         capture_output=True,
         text=True,
         timeout=60,
@@ -87,7 +87,7 @@ def it_runs_as_a_service():
         shell=True,
         check=True,
     )
-    told = skiff(
+    done = skiff(
         SKIFF,
         "install",
         "--",
@@ -99,14 +99,14 @@ def it_runs_as_a_service():
         "7443",
         https_proxy=PROXY,
     )
-    check("run: iptables -I INPUT -s 10.42.0.0/16 -j ACCEPT" in told.stdout, told.stdout)
+    check("run: iptables -I INPUT -s 10.42.0.0/16 -j ACCEPT" in done.stdout, done.stdout)
     check(
         "run: iptables -I INPUT -p tcp --dport 7443 -j ACCEPT && iptables -I INPUT -p tcp --dport 10250 -j ACCEPT\n"
-        in told.stdout,
-        told.stdout,
+        in done.stdout,
+        done.stdout,
     )
     wait_for("the FORWARD rules", lambda: "skiff" in subprocess.check_output(["iptables", "-S"], text=True))
-    check("skiff is running under systemd" in told.stdout, told.stdout)
+    check("skiff is running under systemd" in done.stdout, done.stdout)
     check("https-port: 7443" in pathlib.Path("/etc/skiff.yaml").read_text().replace('"', ""), "the settings are kept")
     check(f'RequiresMountsFor="{disk}"' in harness.text_of(UNIT), harness.text_of(UNIT))
     check(" Ready " in kubectl("get", "nodes", "--no-headers").stdout, "skiff install did not wait for the node")
@@ -135,8 +135,8 @@ def running():
 
 def an_upgrade_keeps_pods():
     before, pod = pathlib.Path("/usr/local/bin/skiff").read_bytes(), running()
-    told = skiff(another_version("newer"), "install")
-    check("skiff is running" in told.stdout, told.stdout)
+    done = skiff(another_version("newer"), "install")
+    check("skiff is running" in done.stdout, done.stdout)
     check(pathlib.Path("/usr/local/bin/skiff.previous").read_bytes() == before, "the version before is kept")
     check(pod.endswith(" 0 true;") and running() == pod, "the pod went on")
     saved = subprocess.check_output('. /etc/skiff.env; echo "$HTTPS_PROXY"', shell=True, text=True).strip()
@@ -148,9 +148,9 @@ def failed_upgrades_roll_back():
     before, pod = pathlib.Path("/usr/local/bin/skiff").read_bytes(), running()
     kubectl("create", "configmap", "kept", "--from-literal=a=b")
     for version in ("broken", "silent"):
-        told = skiff(another_version(version), "install", "--", "--https-port", "7444", ok=False)
+        done = skiff(another_version(version), "install", "--", "--https-port", "7444", ok=False)
         check("7444" not in harness.text_of("/etc/skiff.yaml"), "the settings were not rolled back")
-        check(told.returncode == 1 and "rolled back to the previous version" in told.stderr, told.stdout + told.stderr)
+        check(done.returncode == 1 and "rolled back to the previous version" in done.stderr, done.stdout + done.stderr)
         check(pathlib.Path("/usr/local/bin/skiff").read_bytes() == before, "the version before is back")
         check(kubectl("get", "configmap", "kept", "-o", "jsonpath={.data.a}").stdout == "b", "the state")
         wait_for("the same pod", lambda: running() == pod)
@@ -160,7 +160,7 @@ def interrupted_upgrades_roll_back_at_the_next_start():
     """strace kills the installer at each of its renames in turn, those of its own rollback included."""
     before, pod, broken = pathlib.Path("/usr/local/bin/skiff").read_bytes(), running(), another_version("broken")
     for renames in itertools.count(1):
-        told = skiff(
+        done = skiff(
             "strace",
             "-o",
             "/dev/null",
@@ -175,8 +175,8 @@ def interrupted_upgrades_roll_back_at_the_next_start():
             "7444",
             ok=False,
         )
-        if told.returncode == 1:
-            check(renames > 8, f"only {renames} renames: {told.stderr}")
+        if done.returncode == 1:
+            check(renames > 8, f"only {renames} renames: {done.stderr}")
             break
         subprocess.run(["systemctl", "restart", "skiff"])
         check(
@@ -244,7 +244,7 @@ def nothing_is_left():
 
 def an_upgrade_keeps_an_agent_an_agent():
     (home / "token").write_text("chosen-for-the-agents")
-    told = skiff(
+    done = skiff(
         SKIFF,
         "install",
         "--agent",
@@ -258,7 +258,7 @@ def an_upgrade_keeps_an_agent_an_agent():
         "--pod-network",
         "wireguard",
     )
-    check("has not joined" in told.stdout and "-p udp --dport 51820 -j ACCEPT" in told.stdout, told.stdout)
+    check("has not joined" in done.stdout and "-p udp --dport 51820 -j ACCEPT" in done.stdout, done.stdout)
     check(
         f"token-file: {home}/token" in harness.text_of("/etc/skiff.yaml").replace('"', ""),
         harness.text_of("/etc/skiff.yaml"),

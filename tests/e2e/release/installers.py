@@ -24,22 +24,22 @@ KUBECTL = "kubectl --kubeconfig /var/lib/skiff/kubeconfig"
 
 
 def fails(command):
-    return machine.types(f"if {command} 2>&1; then exit 1; fi")
+    return machine.shell(f"if {command} 2>&1; then exit 1; fi")
 
 
 def pod():
     """Its container, restarts and readiness."""
     fields = "{.containerID} {.restartCount} {.ready}"
-    return machine.types(f"{KUBECTL} get pods -o jsonpath='{{range ..containerStatuses[*]}}{fields}{{end}}' || true")
+    return machine.shell(f"{KUBECTL} get pods -o jsonpath='{{range ..containerStatuses[*]}}{fields}{{end}}' || true")
 
 
 def runs(program, version):
-    machine.types(f"cmp {version} {program}; test /proc/$(cat pid)/exe -ef {program}")
+    machine.shell(f"cmp {version} {program}; test /proc/$(cat pid)/exe -ef {program}")
 
 
 def prepare():
     releases.package(SKIFF, home / "release")
-    machine.types(
+    machine.shell(
         """mkdir -p dpkg usr/upper usr/work root/etc root/lib root/usr
         mount -t overlay overlay -o lowerdir=/usr,upperdir=$HOME/usr/upper,workdir=$HOME/usr/work /usr
         for name in etc lib usr; do mount --bind /$name $HOME/root/$name; done
@@ -51,23 +51,23 @@ def prepare():
 
 
 def a_package_upgrade_keeps_pods():
-    machine.types(f"{DPKG} -i release/*.deb; test ! -e pid; systemctl restart skiff")
-    wait_for("the server", lambda: "created" in machine.types(f"{KUBECTL} run web --image=skiff/demo || true"))
+    machine.shell(f"{DPKG} -i release/*.deb; test ! -e pid; systemctl restart skiff")
+    wait_for("the server", lambda: "created" in machine.shell(f"{KUBECTL} run web --image=skiff/demo || true"))
     wait_for("the pod", lambda: pod().endswith(" 0 true"))
     before = pod()
-    machine.types(f"{DPKG} -i newer.deb")
+    machine.shell(f"{DPKG} -i newer.deb")
     runs(PACKAGED, "newer")
     wait_for("the same pod", lambda: pod() == before)
-    machine.types(f"test ! -e {INSTALLED} -a ! -e /etc/skiff.installed -a ! -e /etc/systemd/system/skiff.service")
+    machine.shell(f"test ! -e {INSTALLED} -a ! -e /etc/skiff.installed -a ! -e /etc/systemd/system/skiff.service")
 
 
 def a_failed_package_upgrade_is_rolled_back():
     before = pod()
-    said = fails(f"{DPKG} -i broken.deb")
-    check("rolled back to the previous version" in said, said)
+    output = fails(f"{DPKG} -i broken.deb")
+    check("rolled back to the previous version" in output, output)
     runs(PACKAGED, "newer")
-    check("half-configured" in machine.types(f"{DPKG} --status skiff"), "dpkg does not show the failure")
-    machine.types("cmp broken /usr/bin/skiff")
+    check("half-configured" in machine.shell(f"{DPKG} --status skiff"), "dpkg does not show the failure")
+    machine.shell("cmp broken /usr/bin/skiff")
     wait_for("the same pod", lambda: pod() == before)
 
 
@@ -77,38 +77,38 @@ def an_interrupted_package_upgrade_is_rolled_back_at_the_next_start():
     (home / "killing/systemctl").write_text(
         f'#!/bin/sh\n[ "$1" = restart ] || exec {home}/bin/systemctl "$@"\nkill -KILL "$(cat {home}/installer)"\n'
     )
-    machine.types("chmod +x killing/systemctl")
+    machine.shell("chmod +x killing/systemctl")
     fails("PATH=$HOME/killing:$PATH sh -c 'echo $$ >installer; exec dpkg/info/skiff.postinst configure'")
-    machine.types(f"cmp broken {PACKAGED}; systemctl restart skiff; cmp newer {PACKAGED}")
+    machine.shell(f"cmp broken {PACKAGED}; systemctl restart skiff; cmp newer {PACKAGED}")
     wait_for("the pod", lambda: pod().endswith(" 0 true"))
 
 
 def another_package_repairs_it_and_removal_leaves_no_binary():
-    machine.types(f"{DPKG} -i release/*.deb")
+    machine.shell(f"{DPKG} -i release/*.deb")
     runs(PACKAGED, "first")
-    machine.types(f"{DPKG} -r skiff; test ! -e /usr/lib/skiff -a ! -e pid")
+    machine.shell(f"{DPKG} -r skiff; test ! -e /usr/lib/skiff -a ! -e pid")
 
 
 def publish(version):
     """Signs a release with this binary, and returns the command that installs it."""
-    machine.types(f"cp {version} release/$(cd release; ls skiff-linux-?????); cd release; sha256sum skiff* >SHA256SUMS")
+    machine.shell(f"cp {version} release/$(cd release; ls skiff-linux-?????); cd release; sha256sum skiff* >SHA256SUMS")
     releases.sign(home / "release", home / "key")
     return "sh release/install.sh --key key.pub file://$HOME/release"
 
 
 def the_install_script_upgrades_and_rolls_back_a_service():
     releases.new_key(home / "key")
-    machine.types("./first install")
+    machine.shell("./first install")
     wait_for("the pod", lambda: pod().endswith(" 0 true"))
     before = pod()
-    machine.types("SKIFF_NODE_LABEL=a=b " + publish("newer"))
+    machine.shell("SKIFF_NODE_LABEL=a=b " + publish("newer"))
     runs(INSTALLED, "newer")
-    check("a=b" not in machine.types("cat /etc/skiff.yaml"), "the shell's variables became settings")
-    said = fails(publish("broken"))
-    check("rolled back to the previous version" in said and "Installed" not in said, said)
+    check("a=b" not in machine.shell("cat /etc/skiff.yaml"), "the shell's variables became settings")
+    output = fails(publish("broken"))
+    check("rolled back to the previous version" in output and "Installed" not in output, output)
     runs(INSTALLED, "newer")
     wait_for("the same pod", lambda: before.endswith(" 0 true") and pod() == before)
-    machine.types("skiff uninstall --yes")
+    machine.shell("skiff uninstall --yes")
 
 
 def the_action_starts_a_cluster():
@@ -121,15 +121,15 @@ def the_action_starts_a_cluster():
         "flags": "job\n--manifests deploy",
     }
     variables = re.findall(r"^ +(\w+): \$\{\{ inputs\.(\w+) \}\}$", text, re.M)
-    machine.types(
+    machine.shell(
         "export "
         + " ".join(f"{name}={shlex.quote(inputs[key])}" for name, key in variables)
         + f" GITHUB_ACTION_PATH={ROOT}/packaging/action GITHUB_ENV=$HOME/env RUNNER_TEMP=$HOME\n"
         + "mkdir deploy; cp configs/examples/web.yaml deploy\n"
         + re.search(r"^ +run: '(.*)'$", text, re.M)[1]
     )
-    wait_for("the manifests", lambda: "web" in machine.types("export $(cat env); kubectl get deployments -o name"))
-    machine.types("skiff down job")
+    wait_for("the manifests", lambda: "web" in machine.shell("export $(cat env); kubectl get deployments -o name"))
+    machine.shell("skiff down job")
 
 
 class Host:
@@ -137,7 +137,7 @@ class Host:
 
     def remove(self):
         try:
-            machine.types(
+            machine.shell(
                 'systemctl stop skiff; "$HOME"/first down --all || true; "$HOME"/first uninstall --yes || true'
             )
         finally:

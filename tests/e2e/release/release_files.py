@@ -18,8 +18,8 @@ cluster = Cluster()
 RELEASE = cluster.data / "release"
 
 
-def run(*words, **options):
-    return subprocess.run([str(word) for word in words], capture_output=True, text=True, **options)
+def run(*args, **options):
+    return subprocess.run([str(word) for word in args], capture_output=True, text=True, **options)
 
 
 def the_checksums_cover_every_file():
@@ -76,7 +76,7 @@ def the_install_script_verifies_the_binary():
     server.shutdown()
 
 
-def podman(*words, ok=True, **options):
+def podman(*args, ok=True, **options):
     # `ip netns exec` hides the cgroups, so Podman runs in the mount namespace that this test was started in.
     done = run(
         "nsenter",
@@ -94,10 +94,10 @@ def podman(*words, ok=True, **options):
         "none",
         "--runtime",
         "runc",
-        *words,
+        *args,
         **options,
     )
-    check(done.returncode == 0 or not ok, f"podman {words}: {done.stderr}")
+    check(done.returncode == 0 or not ok, f"podman {args}: {done.stderr}")
     return done
 
 

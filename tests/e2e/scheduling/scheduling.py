@@ -59,14 +59,14 @@ class Licences(http.server.BaseHTTPRequestHandler):
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         names = body.get("NodeNames")
         if self.path.endswith("/preempt"):
-            answer = {"NodeNameToMetaVictims": body["NodeNameToMetaVictims"] if Licences.agrees_to_victims else {}}
+            response = {"NodeNameToMetaVictims": body["NodeNameToMetaVictims"] if Licences.agrees_to_victims else {}}
         elif self.path.endswith("/prioritize"):
-            answer = [{"Host": name, "Score": 10} for name in names]
+            response = [{"Host": name, "Score": 10} for name in names]
         elif Licences.left > 0:
-            answer = {"NodeNames": names, "Error": ""}
+            response = {"NodeNames": names, "Error": ""}
         else:
-            answer = {"NodeNames": [], "FailedNodes": {name: "no licence is left" for name in names}, "Error": ""}
-        text = json.dumps(answer).encode()
+            response = {"NodeNames": [], "FailedNodes": {name: "no licence is left" for name in names}, "Error": ""}
+        text = json.dumps(response).encode()
         self.send_response(200)
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(text)))

@@ -125,16 +125,16 @@ def fewer_are_left_after_a_restart():
 def the_same_seed_is_deterministic():
     scenario = str(harness.ROOT / "configs" / "examples" / "simulation" / "scenario.yaml")
     with tempfile.NamedTemporaryFile(suffix=".html") as page:
-        told = [cluster.skiff_command("sim", scenario, "--html", page.name).stdout for _ in range(2)]
-        outcomes = [text.split("outcome ")[1].split(".")[0] for text in told]
+        outputs = [cluster.skiff_command("sim", scenario, "--html", page.name).stdout for _ in range(2)]
+        outcomes = [text.split("outcome ")[1].split(".")[0] for text in outputs]
         check(outcomes[0] == outcomes[1], str(outcomes))
-        check("app.yaml is applied" in told[0] and "100%" not in told[0].splitlines()[3], told[0])
+        check("app.yaml is applied" in outputs[0] and "100%" not in outputs[0].splitlines()[3], outputs[0])
         check("<svg" in page.read().decode(), "no charts")
-    header, *rows = [line.split() for line in told[0].split("\n\n")[1].splitlines()]
+    header, *rows = [line.split() for line in outputs[0].split("\n\n")[1].splitlines()]
     samples = [dict(zip(header, row)) for row in rows]
     failure = next(s for s in samples if s["NODES"] == "4")
-    check(int(failure["UNREACHABLE"]) > int(failure["STARTING"]), f"pods of failed nodes are starting: {told[0]}")
-    check(samples[-1]["UNREACHABLE"] == "0", told[0])
+    check(int(failure["UNREACHABLE"]) > int(failure["STARTING"]), f"pods of failed nodes are starting: {outputs[0]}")
+    check(samples[-1]["UNREACHABLE"] == "0", outputs[0])
 
 
 STEPS = [

@@ -15,9 +15,9 @@ core = client.CoreV1Api()
 NAMESPACE = "python"
 
 
-def code_of(call, *words, **more):
+def code_of(call, *args, **more):
     try:
-        call(*words, **more)
+        call(*args, **more)
     except ApiException as problem:
         return problem.status
     return 200
@@ -29,12 +29,12 @@ def config_map(name, **data):
 
 def objects():
     core.create_namespace(client.V1Namespace(metadata=client.V1ObjectMeta(name=NAMESPACE)))
-    made = core.create_namespaced_config_map(NAMESPACE, config_map("one", a="1"))
-    assert made.metadata.uid and made.metadata.creation_timestamp.year > 2000, made
-    made.data = {"a": "2"}
-    changed = core.replace_namespaced_config_map("one", NAMESPACE, made)
+    created = core.create_namespaced_config_map(NAMESPACE, config_map("one", a="1"))
+    assert created.metadata.uid and created.metadata.creation_timestamp.year > 2000, created
+    created.data = {"a": "2"}
+    changed = core.replace_namespaced_config_map("one", NAMESPACE, created)
     assert changed.data == {"a": "2"}, changed
-    assert code_of(core.replace_namespaced_config_map, "one", NAMESPACE, made) == 409
+    assert code_of(core.replace_namespaced_config_map, "one", NAMESPACE, created) == 409
     names = [o.metadata.name for o in core.list_namespaced_config_map(NAMESPACE, label_selector="app=python").items]
     assert names == ["one"], names
     assert code_of(core.read_namespaced_config_map, "two", NAMESPACE) == 404
@@ -50,22 +50,22 @@ def patches():
     )
     call("one", NAMESPACE, {"data": {"merge": "1", "a": None}}, _content_type="application/merge-patch+json")
     call("one", NAMESPACE, {"data": {"strategic": "1"}}, _content_type="application/strategic-merge-patch+json")
-    wish = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "one"}, "data": {"apply": "1"}}
-    done = call("one", NAMESPACE, wish, field_manager="python", _content_type="application/apply-patch+yaml")
+    desired = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "one"}, "data": {"apply": "1"}}
+    done = call("one", NAMESPACE, desired, field_manager="python", _content_type="application/apply-patch+yaml")
     assert done.data == {"json": "1", "merge": "1", "strategic": "1", "apply": "1"}, done.data
     assert any(m.manager == "python" and m.operation == "Apply" for m in done.metadata.managed_fields), done.metadata
 
 
 def untyped():
     maps = dynamic.DynamicClient(client.ApiClient()).resources.get(api_version="v1", kind="ConfigMap")
-    wish = {
+    desired = {
         "apiVersion": "v1",
         "kind": "ConfigMap",
         "metadata": {"name": "two", "namespace": NAMESPACE},
         "data": {"a": "1"},
     }
-    assert maps.server_side_apply(wish, field_manager="python").data.a == "1"
-    assert code_of(maps.server_side_apply, {**wish, "data": {"a": "2"}}, field_manager="other") == 409
+    assert maps.server_side_apply(desired, field_manager="python").data.a == "1"
+    assert code_of(maps.server_side_apply, {**desired, "data": {"a": "2"}}, field_manager="other") == 409
     maps.delete(name="two", namespace=NAMESPACE)
 
 
@@ -105,7 +105,7 @@ def leaders():
     leading = queue.Queue()
 
     def candidate(name):
-        wish = electionconfig.Config(
+        desired = electionconfig.Config(
             ConfigMapLock("leader", NAMESPACE, name),
             lease_duration=4,
             renew_deadline=3,
@@ -113,7 +113,7 @@ def leaders():
             onstarted_leading=lambda: leading.put(name),
             onstopped_leading=lambda: None,
         )
-        threading.Thread(target=leaderelection.LeaderElection(wish).run, daemon=True).start()
+        threading.Thread(target=leaderelection.LeaderElection(desired).run, daemon=True).start()
 
     candidate("first")
     assert leading.get(timeout=20) == "first"
