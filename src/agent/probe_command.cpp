@@ -11,6 +11,7 @@
 
 #include "skiff/agent/probes.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/fan_out.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/connection.hpp"
@@ -124,13 +125,13 @@ class Prober {
 
   Task<void> repeat() {
     result_.error = "no answer";
-    for (Duration pause = 2ms;; pause = std::min(2 * pause, kDatagramInterval)) {
+    for (Backoff backoff(2ms, kDatagramInterval);;) {
       const Result<void> done = co_await attempt();
       // After the timeout, this throws before the result is overwritten.
       co_await yield();
       if (done) break;
       result_.error = done.error().message;
-      co_await env_.clock->sleep_for(pause);
+      co_await env_.clock->sleep_for(backoff.next());
     }
     result_ = {ProbeResult::Outcome::passed, ""};
   }
