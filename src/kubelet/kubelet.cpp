@@ -77,7 +77,7 @@ class Kubelet::Impl {
         eviction_(env, options_, runtime, images, local_volumes_, node_, pressures_,
                   [this] { return workers(); }),
         probes_(env, probe_options()),
-        services_(informers.get(resources::kServices)),
+        services_(informers),
         peers_(make_peers(env, informers, options_)),
         pod_informer_(env, client, resources::kPods, on_node(options_.node_name)),
         static_pods_(env, client, pods_, statuses_, options_),
@@ -556,7 +556,7 @@ class Kubelet::Impl {
   PressureSet pressures_;
   EvictionManager eviction_;
   http::Client probes_;
-  client::Informer& services_;
+  client::TypedInformer<corev1::Service> services_;
   std::shared_ptr<PeerImageMirror> peers_;
   client::Informer pod_informer_;
   client::TypedInformer<corev1::Pod> pods_{pod_informer_};

@@ -12,6 +12,7 @@
 #include "pod/allocation_manager.hpp"
 #include "pod/status_writer.hpp"
 #include "skiff/client/reconcile.hpp"
+#include "skiff/client/typed_informer.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 #include "volumes/volumes.hpp"
@@ -33,7 +34,7 @@ struct Context {
   StatusWriter& statuses;
   client::EventRecorder& events;
   http::Client& probes;  // does not verify certificates, keeps no connections
-  client::Informer& services;
+  client::TypedInformer<corev1::Service> services;
   const std::map<std::string, std::string>& allocatable;
   AllocationManager& allocations;
   const PressureSet& pressures;
@@ -47,7 +48,7 @@ struct Context {
     out.host_ip = options.node_ip;
     out.second_host_ip = options.second_node_ip;
     out.node_allocatable = allocatable;
-    for (const auto& [key, service] : services.all()) out.services.push_back(service);
+    out.services = services.list();
     out.read_file = [&files = volumes](PodPtr pod, std::string volume, std::string path) {
       return files.read_file(std::move(pod), std::move(volume), std::move(path));
     };

@@ -49,10 +49,9 @@ void add_service(Environment& env, corev1::Service service) {
 void add_services(Environment& env, corev1::Pod pod, const EnvironmentSources& sources) {
   const bool links = !pod.spec().has_enable_service_links() || pod.spec().enable_service_links();
   const std::string& ns = pod.ns();
-  for (const ObjectPtr& object : sources.services) {
-    const corev1::Service service(object->root());
-    const bool is_api = service.ns() == "default" && service.name() == "kubernetes";
-    if (is_api || (links && service.ns() == ns)) add_service(env, service);
+  for (const Ptr<corev1::Service>& service : sources.services) {
+    const bool is_api = service->ns() == "default" && service->name() == "kubernetes";
+    if (is_api || (links && service->ns() == ns)) add_service(env, *service);
   }
 }
 
