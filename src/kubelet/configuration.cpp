@@ -4,6 +4,7 @@
 #include "node/pressure.hpp"
 #include "skiff/api/quantity.hpp"
 #include "skiff/api/value.hpp"
+#include "skiff/api/views/kubeletconfig.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 #include "skiff/linux/netlink.hpp"
 
@@ -52,6 +53,7 @@ struct Field {
   Setter set;
 };
 
+// The supported fields. They are looked up by name, so that all others can be reported.
 constexpr Field kFields[] = {
     {"apiVersion", [](auto, const Value&, Options&) -> Result<void> { return {}; }},
     {"kind", [](auto, const Value&, Options&) -> Result<void> { return {}; }},
@@ -220,7 +222,7 @@ std::string default_eviction_hard(std::int64_t memory_bytes) {
 
 Result<std::vector<std::string>> read_configuration(std::string_view text, Options& options) {
   SKIFF_TRY(const Value document, api::parse_yaml(text));
-  if (document["kind"].as_string() != "KubeletConfiguration") {
+  if (api::kubeletconfigv1::KubeletConfiguration(document).kind() != "KubeletConfiguration") {
     return Error{Code::bad_request, "expected a document of the kind KubeletConfiguration"};
   }
   std::vector<std::string> ignored;

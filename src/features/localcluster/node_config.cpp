@@ -7,6 +7,7 @@
 #include "node_root.hpp"
 #include "node_size.hpp"
 #include "registry_logins.hpp"
+#include "skiff/api/editors/kubeletconfig.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/yaml_file.hpp"
@@ -50,7 +51,7 @@ std::string absolute_path(const std::string& path) {
 // The user's KubeletConfiguration at `path`, if any, with the defaults of a local cluster. Its disk
 // is the user's, where a few percent are many gigabytes, and evicting pods would free little.
 Result<api::Value> kubelet_configuration(const std::string& path) {
-  api::Value out = api::Value::object({{"kind", "KubeletConfiguration"}});
+  api::Value out;
   if (!path.empty()) {
     auto given = cli::read_yaml_file(path);
     if (!given) return annotate(given.error(), "--kubelet-config");
@@ -58,13 +59,15 @@ Result<api::Value> kubelet_configuration(const std::string& path) {
       return bad_request("--kubelet-config " + path + ": expected a mapping");
     out = std::move(*given);
   }
-  if (!out.has("evictionHard")) {
-    out.set("evictionHard",
-            api::Value::object({{"memory.available", "100Mi"}, {"pid.available", "10%"}}));
+  const auto config = api::edit<api::kubeletconfigv1::KubeletConfiguration>(out);
+  if (path.empty()) config.set_kind("KubeletConfiguration");
+  if (!config.view().eviction_hard().is_set()) {
+    config.eviction_hard().set("memory.available", "100Mi");
+    config.eviction_hard().set("pid.available", "10%");
   }
-  if (!out.has("imageGCHighThresholdPercent") && !out.has("imageGCLowThresholdPercent")) {
-    out.set("imageGCHighThresholdPercent", 99);
-    out.set("imageGCLowThresholdPercent", 98);
+  if (!config.view().has_image_gc_high_threshold_percent() &&
+      !config.view().has_image_gc_low_threshold_percent()) {
+    config.set_image_gc_high_threshold_percent(99).set_image_gc_low_threshold_percent(98);
   }
   return out;
 }

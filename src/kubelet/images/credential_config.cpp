@@ -6,7 +6,9 @@
 #include <set>
 
 #include "common/duration_field.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/value.hpp"
+#include "skiff/api/views/kubeletconfig.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 
@@ -31,23 +33,24 @@ Result<void> check_known(const std::string& field, const Value& value,
   return {};
 }
 
-Result<void> read_token_attributes(const std::string& field, const Value& value,
+Result<void> read_token_attributes(const std::string& field,
+                                   api::kubeletconfigv1::ServiceAccountTokenAttributes value,
                                    CredentialProvider& out) {
   SKIFF_CHECK(check_known(
-      field, value,
+      field, value.json(),
       {"serviceAccountTokenAudience", "requireServiceAccount", "cacheType",
        "requiredServiceAccountAnnotationKeys", "optionalServiceAccountAnnotationKeys"}));
-  out.token_audience = value["serviceAccountTokenAudience"].as_string();
+  out.token_audience = value.service_account_token_audience();
   if (out.token_audience.empty())
     return config_error(field + ".serviceAccountTokenAudience", "is required");
-  if (!value["requireServiceAccount"].is_bool()) {
+  if (!value.require_service_account().is_bool()) {
     return config_error(field + ".requireServiceAccount", "is required");
   }
   if (!out.api_version.ends_with("/v1")) {
     return config_error(field, "is only supported for " + std::string(kGroup) + "v1");
   }
-  out.requires_service_account = value["requireServiceAccount"].as_bool();
-  const std::string& cache_type = value["cacheType"].as_string();
+  out.requires_service_account = value.require_service_account().as_bool();
+  const std::string& cache_type = value.cache_type();
   if (cache_type != "ServiceAccount" && cache_type != "Token") {
     return config_error(field + ".cacheType", "expected ServiceAccount or Token");
   }
@@ -55,9 +58,11 @@ Result<void> read_token_attributes(const std::string& field, const Value& value,
   for (const bool required : {true, false}) {
     const char* name =
         required ? "requiredServiceAccountAnnotationKeys" : "optionalServiceAccountAnnotationKeys";
-    for (const Value& key : value[name].items()) {
-      if (out.annotations.emplace(key.as_string(), required).second) continue;
-      return config_error(field + "." + name, "\"" + key.as_string() + "\" is duplicated");
+    const auto keys = required ? value.required_service_account_annotation_keys()
+                               : value.optional_service_account_annotation_keys();
+    for (const std::string& key : keys) {
+      if (out.annotations.emplace(key, required).second) continue;
+      return config_error(field + "." + name, "\"" + key + "\" is duplicated");
     }
     if (required && !out.requires_service_account && !out.annotations.empty()) {
       return config_error(field + "." + name, "needs requireServiceAccount");
@@ -66,9 +71,9 @@ Result<void> read_token_attributes(const std::string& field, const Value& value,
   return {};
 }
 
-Result<void> read_program(const std::string& field, const Value& value, const std::string& bin_dir,
-                          CredentialProvider& out) {
-  out.name = value["name"].as_string();
+Result<void> read_program(const std::string& field, api::kubeletconfigv1::CredentialProvider value,
+                          const std::string& bin_dir, CredentialProvider& out) {
+  out.name = value.name();
   if (out.name.empty() || out.name == "." || out.name == ".." ||
       out.name.find_first_of("/ ") != std::string::npos) {
     return config_error(field + ".name", "expected the name of a file in " + bin_dir);
@@ -77,35 +82,34 @@ Result<void> read_program(const std::string& field, const Value& value, const st
   if (::access(out.program.c_str(), X_OK) != 0) {
     return config_error(field + ".name", errno_error(errno, out.program).message);
   }
-  for (const Value& argument : value["args"].items()) out.arguments.push_back(argument.as_string());
-  for (const Value& variable : value["env"].items()) {
-    out.environment.push_back(variable["name"].as_string() + "=" + variable["value"].as_string());
+  out.arguments = api::to_vector(value.args());
+  for (const auto variable : value.env()) {
+    out.environment.push_back(variable.name() + "=" + variable.value());
   }
   return {};
 }
 
-Result<CredentialProvider> read_provider(const std::string& field, const Value& value,
+Result<CredentialProvider> read_provider(const std::string& field,
+                                         api::kubeletconfigv1::CredentialProvider value,
                                          const std::string& bin_dir) {
   CredentialProvider out;
-  SKIFF_CHECK(check_known(field, value,
+  SKIFF_CHECK(check_known(field, value.json(),
                           {"name", "matchImages", "defaultCacheDuration", "apiVersion", "args",
                            "env", "tokenAttributes"}));
   SKIFF_CHECK(read_program(field, value, bin_dir, out));
-  out.api_version = value["apiVersion"].as_string();
+  out.api_version = value.api_version();
   const std::set<std::string> versions = {"v1", "v1beta1", "v1alpha1"};
   if (!out.api_version.starts_with(kGroup) ||
       !versions.contains(out.api_version.substr(kGroup.size()))) {
     return config_error(field + ".apiVersion", "expected " + std::string(kGroup) + "v1");
   }
-  for (const Value& pattern : value["matchImages"].items()) {
-    out.match_images.push_back(pattern.as_string());
-  }
+  out.match_images = api::to_vector(value.match_images());
   if (out.match_images.empty())
     return config_error(field + ".matchImages", "at least one is required");
-  SKIFF_TRY(out.default_cache_duration, parse_duration(field + ".defaultCacheDuration",
-                                                       value["defaultCacheDuration"].as_string()));
-  if (value["tokenAttributes"].is_object()) {
-    SKIFF_CHECK(read_token_attributes(field + ".tokenAttributes", value["tokenAttributes"], out));
+  SKIFF_TRY(out.default_cache_duration,
+            parse_duration(field + ".defaultCacheDuration", value.default_cache_duration()));
+  if (value.token_attributes().json().is_object()) {
+    SKIFF_CHECK(read_token_attributes(field + ".tokenAttributes", value.token_attributes(), out));
   }
   return out;
 }
@@ -134,13 +138,14 @@ Result<std::vector<CredentialProvider>> read_credential_providers(const std::str
     SKIFF_TRY(const std::string text, files::read(file));
     const auto document = api::parse_yaml(text);
     if (!document) return annotate(document.error(), file);
-    const std::string& version = (*document)["apiVersion"].as_string();
-    if ((*document)["kind"].as_string() != "CredentialProviderConfig" ||
+    const api::kubeletconfigv1::CredentialProviderConfig config(*document);
+    const std::string& version = config.api_version();
+    if (config.kind() != "CredentialProviderConfig" ||
         !version.starts_with("kubelet.config.k8s.io/v1")) {
       return config_error(file, "expected a CredentialProviderConfig of kubelet.config.k8s.io/v1");
     }
     std::size_t index = 0;
-    for (const Value& value : (*document)["providers"].items()) {
+    for (const auto value : config.providers()) {
       const std::string field = "providers[" + std::to_string(index++) + "]";
       auto provider = read_provider(field, value, bin_dir);
       if (!provider) return annotate(provider.error(), file);

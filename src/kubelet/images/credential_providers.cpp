@@ -2,6 +2,7 @@
 
 #include "common/duration_field.hpp"
 #include "common/token.hpp"
+#include "skiff/api/editors/kubeletconfig.hpp"
 #include "skiff/api/views/authentication.hpp"
 #include "skiff/client/resource.hpp"
 #include "skiff/linux/program.hpp"
@@ -9,6 +10,8 @@
 
 namespace skiff::kubelet {
 namespace {
+
+using api::kubeletconfigv1::CredentialProviderResponse;
 
 constexpr std::int64_t kTokenSeconds = 3600;
 
@@ -25,8 +28,8 @@ std::string key_of(std::initializer_list<std::string_view> parts) {
 std::string registry_of(const std::string& image) { return image.substr(0, image.find('/')); }
 
 // Returns the cache scope of the response, or "" if it specifies none.
-std::string scope_of(const Value& response, const std::string& image) {
-  const std::string& type = response["cacheKeyType"].as_string();
+std::string scope_of(CredentialProviderResponse response, const std::string& image) {
+  const std::string& type = response.cache_key_type();
   if (type == "Image") return image;
   if (type == "Registry") return registry_of(image);
   return type == "Global" ? "*" : "";
@@ -39,12 +42,13 @@ Result<Value> read_response(const CredentialProvider& provider, const sys::Progr
   }
   // Unparsable output may contain credentials, so keep it out of the error.
   auto response = api::parse_json(result.output);
-  if (!response || (*response)["kind"].as_string() != "CredentialProviderResponse") {
+  if (!response || CredentialProviderResponse(*response).kind() != "CredentialProviderResponse") {
     return Error{Code::invalid, "printed no CredentialProviderResponse"};
   }
-  if ((*response)["apiVersion"].as_string() != provider.api_version) {
-    return Error{Code::invalid, "returned apiVersion " + (*response)["apiVersion"].as_string() +
-                                    " instead of " + provider.api_version};
+  const std::string version = CredentialProviderResponse(*response).api_version();
+  if (version != provider.api_version) {
+    return Error{Code::invalid,
+                 "returned apiVersion " + version + " instead of " + provider.api_version};
   }
   return response;
 }
@@ -125,30 +129,34 @@ Task<Result<runtime::Keyring>> CredentialProviders::credentials_from(
 
 Task<Result<runtime::Keyring>> CredentialProviders::run_plugin(const CredentialProvider* provider,
                                                                std::string image, Account account) {
-  Value request = Value::object({{"kind", "CredentialProviderRequest"}, {"image", image}});
-  request.set("apiVersion", provider->api_version);
+  Document<api::kubeletconfigv1::CredentialProviderRequest> request;
+  request.edit()
+      .set_kind("CredentialProviderRequest")
+      .set_image(image)
+      .set_api_version(provider->api_version);
   if (!account.token.empty()) {
-    request.set("serviceAccountToken", account.token);
-    request.set("serviceAccountAnnotations", account.annotations);
+    request.edit().set_service_account_token(account.token);
+    request.edit().set_service_account_annotations(api::MapView<std::string>(account.annotations));
   }
   sys::Program program;
   program.argv = {provider->program};
   program.argv.insert(program.argv.end(), provider->arguments.begin(), provider->arguments.end());
   program.environment = provider->environment;
-  program.input = api::to_json(request);
+  program.input = api::to_json(request.json());
   auto work = [program] { return sys::run_program(program); };
   // The program's own limit does not cover one that cannot be loaded or killed.
   auto running = plugins_.run(key_of({provider->name, account.key, image}), program.timeout + 10s,
                               std::move(work));
   SKIFF_CO_TRY(const sys::ProgramResult result, co_await std::move(running));
-  SKIFF_CO_TRY(const Value response, read_response(*provider, result));
+  SKIFF_CO_TRY(const Value document, read_response(*provider, result));
+  const CredentialProviderResponse response(document);
   const std::string scope = scope_of(response, image);
   if (scope.empty()) {
     co_return Error{Code::invalid,
                     "returned an invalid cacheKeyType (expected Image, Registry or Global)"};
   }
-  for (const auto& [pattern, auth] : response["auth"].members()) {
-    const bool is_token = !account.token.empty() && auth["password"].as_string() == account.token;
+  for (const auto [pattern, auth] : response.auth()) {
+    const bool is_token = !account.token.empty() && auth.password() == account.token;
     if (is_token && !provider->cached_by_token) {
       co_return Error{
           Code::invalid,
@@ -156,11 +164,10 @@ Task<Result<runtime::Keyring>> CredentialProviders::run_plugin(const CredentialP
     }
   }
   CacheEntry entry;
-  SKIFF_CO_CHECK(entry.keys.add_docker_cfg(api::to_json(response["auth"]), account.owner));
+  SKIFF_CO_CHECK(entry.keys.add_docker_cfg(api::to_json(response.auth().json()), account.owner));
   Duration lifetime = provider->default_cache_duration;
-  if (const Value* cache_duration = response.find("cacheDuration");
-      cache_duration != nullptr && !cache_duration->is_null()) {
-    SKIFF_CO_TRY(lifetime, parse_duration("cacheDuration", cache_duration->as_string()));
+  if (response.has_cache_duration()) {
+    SKIFF_CO_TRY(lifetime, parse_duration("cacheDuration", response.cache_duration()));
   }
   if (lifetime > Duration::zero()) {
     entry.until = env_.clock->now() + lifetime;

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "node/node.hpp"
+#include "skiff/api/editors/kubeletconfig.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -20,7 +21,7 @@ std::string go_duration(Duration d) {
 }
 
 // "memory.available<100Mi,..." -> {"memory.available": "100Mi", ...}
-Value thresholds(std::string_view text) {
+Document<api::MapView<std::string>> thresholds(std::string_view text) {
   Value out = Value::object();
   while (!text.empty()) {
     const std::string_view one = text.substr(0, text.find(','));
@@ -28,56 +29,42 @@ Value thresholds(std::string_view text) {
     const std::size_t sign = one.find('<');
     if (sign != std::string_view::npos) out.set(one.substr(0, sign), one.substr(sign + 1));
   }
-  return out;
-}
-
-Value strings(const std::map<std::string, std::string>& values) {
-  Value out = Value::object();
-  for (const auto& [name, value] : values) out.set(name, value);
-  return out;
-}
-
-Value taints(const std::vector<std::string>& texts) {
-  Value out = Value::array();
-  for (const std::string& text : texts) out.push_back(parse_taint(text).release());
-  return out;
+  return Document<api::MapView<std::string>>(std::move(out));
 }
 
 }  // namespace
 
 Value configz(const Options& o) {
-  Value config = Value::object({{"address", o.bind_address},
-                                {"port", std::int64_t{o.port}},
-                                {"clusterDomain", o.cluster_domain},
-                                {"maxPods", o.max_pods},
-                                {"podPidsLimit", o.pod_pids_limit},
-                                {"containerLogMaxSize", std::to_string(o.log_max_bytes)},
-                                {"containerLogMaxFiles", o.log_max_files},
-                                {"imageGCHighThresholdPercent", o.image_gc_high},
-                                {"imageGCLowThresholdPercent", o.image_gc_low}});
-  if (!o.cluster_dns.empty()) {
-    config.set("clusterDNS", Value::array());
-    config.member("clusterDNS").push_back(o.cluster_dns);
-  }
-  config.set("evictionHard", thresholds(o.eviction_hard));
+  Value out;
+  const auto config = api::edit<api::kubeletconfigv1::KubeletConfiguration>(out);
+  config.set_address(o.bind_address)
+      .set_port(o.port)
+      .set_cluster_domain(o.cluster_domain)
+      .set_max_pods(o.max_pods)
+      .set_pod_pids_limit(o.pod_pids_limit)
+      .set_container_log_max_size(std::to_string(o.log_max_bytes))
+      .set_container_log_max_files(o.log_max_files)
+      .set_image_gc_high_threshold_percent(o.image_gc_high)
+      .set_image_gc_low_threshold_percent(o.image_gc_low);
+  if (!o.cluster_dns.empty()) config.cluster_dns().add(o.cluster_dns);
+  config.set_eviction_hard(thresholds(o.eviction_hard));
   if (!o.eviction_soft.empty()) {
-    config.set("evictionSoft", thresholds(o.eviction_soft));
-    Value grace = Value::object();
+    config.set_eviction_soft(thresholds(o.eviction_soft));
     for (const auto& [signal, length] : o.eviction_soft_grace)
-      grace.set(signal, go_duration(length));
-    config.set("evictionSoftGracePeriod", std::move(grace));
-    config.set("evictionMaxPodGracePeriod",
-               std::chrono::duration_cast<std::chrono::seconds>(o.eviction_max_grace).count());
+      config.eviction_soft_grace_period().set(signal, go_duration(length));
+    config.set_eviction_max_pod_grace_period(
+        std::chrono::duration_cast<std::chrono::seconds>(o.eviction_max_grace).count());
   }
-  if (!o.reserved.empty()) config.set("systemReserved", strings(o.reserved));
-  config.set("shutdownGracePeriod", go_duration(o.shutdown_grace));
-  config.set("shutdownGracePeriodCriticalPods", go_duration(o.shutdown_grace_critical));
-  config.set("podLogsDir", o.log_dir);
-  config.set("enableSystemLogHandler", !o.node_log_dir.empty());
-  config.set("enableSystemLogQuery", o.node_log_query);
-  if (!o.static_pods.empty()) config.set("staticPodPath", o.static_pods);
-  if (!o.node_taints.empty()) config.set("registerWithTaints", taints(o.node_taints));
-  return Value::object({{"kubeletconfig", std::move(config)}});
+  for (const auto& [name, amount] : o.reserved) config.system_reserved().set(name, amount);
+  config.set_shutdown_grace_period(go_duration(o.shutdown_grace))
+      .set_shutdown_grace_period_critical_pods(go_duration(o.shutdown_grace_critical))
+      .set_pod_logs_dir(o.log_dir)
+      .set_enable_system_log_handler(!o.node_log_dir.empty())
+      .set_enable_system_log_query(o.node_log_query)
+      .set_static_pod_path(api::omit_empty(o.static_pods));
+  for (const std::string& text : o.node_taints)
+    config.register_with_taints().add(parse_taint(text));
+  return Value::object({{"kubeletconfig", std::move(out)}});
 }
 
 }  // namespace skiff::kubelet
