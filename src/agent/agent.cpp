@@ -215,7 +215,9 @@ class Agent {
     options_.service_cidr = s["service-cidr"].as_string();
     options_.cluster_domain = s["cluster-domain"].as_string();
     if (options_.nameservers.empty()) options_.nameservers = s["cluster-dns"].as_string();
-    if (s.has("disable")) options_.disable.push_back(s["disable"].as_string());
+    for (const std::string_view component : split_nonempty(s["disable"].as_string(), ",")) {
+      options_.disable.emplace_back(component);
+    }
     if (options_.pod_network.empty()) options_.pod_network = s["pod-network"].as_string_or("plain");
     if (options_.pod_network_mtu == 0) {
       const std::string& mtu = s["pod-network-mtu"].as_string();

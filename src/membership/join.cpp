@@ -12,6 +12,7 @@
 #include "skiff/membership/encryption.hpp"
 #include "skiff/membership/trust.hpp"
 #include "skiff/pki/certificate.hpp"
+#include "skiff/process/flag_list.hpp"
 #include "skiff/process/version.hpp"
 #include "skiff/store/cluster_version.hpp"
 
@@ -213,7 +214,11 @@ api::Value cluster_settings(const process::ServerOptions& o) {
   if (!o.nameservers.empty()) settings.set("cluster-dns", o.nameservers);
   if (o.pod_network_mtu != 0) settings.set("pod-network-mtu", std::to_string(o.pod_network_mtu));
   if (o.pod_network_addresses == "external") settings.set("pod-network-addresses", "external");
-  if (o.disabled("ingress")) settings.set("disable", "ingress");
+  std::vector<std::string> disabled;
+  for (const auto& c : process::feature_components(o.features, true)) {
+    if (o.disabled(c.name)) disabled.push_back(c.name);
+  }
+  if (!disabled.empty()) settings.set("disable", skiff::join(disabled, ","));
   return settings;
 }
 

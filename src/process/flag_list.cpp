@@ -46,6 +46,15 @@ std::string server_flag_value(ServerOptions options, std::string_view name) {
   return "";
 }
 
+std::vector<Feature::Component> feature_components(const Features& features, bool agent) {
+  std::vector<Feature::Component> out;
+  for (const auto& feature : features) {
+    const Feature::Component component = feature->component();
+    if (!component.name.empty() && (!agent || component.on_every_node)) out.push_back(component);
+  }
+  return out;
+}
+
 bool is_agent_flag(std::string_view name) {
   ServerOptions options;
   cli::Flags flags;

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "skiff/base/text.hpp"
+#include "skiff/process/flag_list.hpp"
 
 namespace skiff::process {
 namespace {
@@ -59,7 +60,8 @@ Result<void> apply_kubeconfig_flags(const cli::Flags& flags, ServerOptions& o) {
                        why_refused_with_kubeconfig(flag.name));
   }
   o.pod_network = "cni";
-  o.disable.insert(o.disable.end(), {"proxy", "dns", "ingress", "network-policy"});
+  o.disable.insert(o.disable.end(), {"proxy", "dns", "network-policy"});
+  for (const auto& c : feature_components(o.features, true)) o.disable.push_back(c.name);
   o.cluster_cidr.clear();  // unknown, and not needed
   o.service_cidr.clear();
   return {};

@@ -26,19 +26,15 @@
 namespace skiff::process {
 namespace {
 
-constexpr std::array<std::string_view, 11> kComponents = {
-    "scheduler", "controllers", "kubelet",       "network",        "proxy",         "dns",
-    "ingress",   "servicelb",   "local-storage", "metrics-server", "network-policy"};
-constexpr std::array<std::string_view, 5> kAgentComponents = {"network", "proxy", "dns", "ingress",
-                                                              "network-policy"};
-
-// The names that features add to those of --disable.
-std::vector<std::string> feature_components(const ServerOptions& o) {
-  std::vector<std::string> names;
-  for (const auto& feature : o.features) {
-    if (std::string name = feature->component_name(); !name.empty())
-      names.push_back(std::move(name));
+// The names that --disable accepts, without aliases.
+std::vector<std::string> component_names(const Features& features, bool agent) {
+  std::vector<std::string> names = {"network", "proxy", "dns"};
+  for (const auto& c : feature_components(features, agent)) names.push_back(c.name);
+  if (!agent) {
+    names.insert(names.begin(), {"scheduler", "controllers", "kubelet"});
+    names.insert(names.end(), {"servicelb", "local-storage", "metrics-server"});
   }
+  names.emplace_back("network-policy");
   return names;
 }
 
@@ -101,13 +97,15 @@ void add_server_flags(cli::Flags& f, ServerOptions& o) {
         "YAML configuration file whose keys are flag names without the leading dashes; "
         "FILE.d/*.yaml override it, and variables such as SKIFF_DATA_DIR override both");
   std::string of_features;
-  for (const std::string& name : feature_components(o)) of_features += name + ", ";
-  f.add("disable", &o.disable, "COMPONENT,...",
-        "components to disable: scheduler, controllers, kubelet, network, proxy, dns (or coredns), "
-        "ingress (or traefik), " +
-            of_features +
-            "servicelb, local-storage, metrics-server, network-policy "
-            "(NetworkPolicy enforcement)");
+  for (const auto& c : feature_components(o.features, false)) {
+    of_features += c.name + (c.alias.empty() ? "" : " (or " + c.alias + ")") + ", ";
+  }
+  f.add(
+      "disable", &o.disable, "COMPONENT,...",
+      "components to disable: scheduler, controllers, kubelet, network, proxy, dns (or coredns), " +
+          of_features +
+          "servicelb, local-storage, metrics-server, network-policy "
+          "(NetworkPolicy enforcement)");
   f.add("log-level", &o.log_level, "LEVEL", "log level: debug, info (default), warn, error or off");
   f.add("help", &o.help, "", "show this help", 'h');
   f.group("API server");
@@ -179,8 +177,8 @@ void add_agent_flags(cli::Flags& f, ServerOptions& o) {
         "YAML configuration file whose keys are flag names without the leading dashes; "
         "FILE.d/*.yaml override it, and variables such as SKIFF_DATA_DIR override both");
   f.add("disable", &o.disable, "COMPONENT,...",
-        "components to disable: network, proxy, dns, ingress, network-policy (NetworkPolicy "
-        "enforcement)");
+        "components to disable: " + join(component_names(o.features, true), ", ") +
+            " (NetworkPolicy enforcement)");
   f.add("log-level", &o.log_level, "LEVEL", "log level: debug, info (default), warn, error or off");
   f.add("help", &o.help, "", "show this help", 'h');
   f.group("Node");
@@ -297,7 +295,9 @@ Result<void> apply_builtin_flags(ServerOptions& o) {
     o.nameservers = o.default_dns_addresses();
   }
   std::ranges::replace(o.disable, std::string("coredns"), std::string("dns"));
-  std::ranges::replace(o.disable, std::string("traefik"), std::string("ingress"));
+  for (const auto& c : feature_components(o.features, o.agent)) {
+    if (!c.alias.empty()) std::ranges::replace(o.disable, c.alias, c.name);
+  }
   return {};
 }
 
@@ -323,7 +323,7 @@ Result<api::pod_security::Level> parse_security_level(const std::string& name) {
                      "\": use privileged, baseline or restricted");
 }
 
-Result<void> complete_node_options(ServerOptions& o, std::span<const std::string_view> components) {
+Result<void> complete_node_options(ServerOptions& o) {
   o.deleted_volume_age = o.history_age > Duration::zero() ? o.history_age : 24h;
   if (!o.deleted_volume_retention.empty()) {
     const auto age = parse_duration_flag(o.deleted_volume_retention);
@@ -349,12 +349,11 @@ Result<void> complete_node_options(ServerOptions& o, std::span<const std::string
   if (o.https_port < 1 || o.https_port > 65535 || o.kubelet_port < 1 || o.kubelet_port > 65535) {
     return bad_request("--https-port and --kubelet-port must be between 1 and 65535");
   }
+  const std::vector<std::string> known = component_names(o.features, o.agent);
   for (const std::string& name : o.disable) {
-    if (std::find(components.begin(), components.end(), name) != components.end()) continue;
-    std::string known;
-    for (const std::string_view c : components)
-      known += (known.empty() ? "" : ", ") + std::string(c);
-    return bad_request("unknown component \"" + name + "\" for --disable: use " + known);
+    if (std::ranges::count(known, name) != 0) continue;
+    return bad_request("unknown component \"" + name + "\" for --disable: use " +
+                       join(known, ", "));
   }
   for (const auto& feature : o.features) SKIFF_CHECK(feature->check_flags());
   return {};
@@ -386,10 +385,7 @@ Result<void> complete_server_options(ServerOptions& o) {
   }
   o.autoscaler_interval = *period;
   SKIFF_CHECK(apply_builtin_flags(o));
-  std::vector<std::string_view> components(kComponents.begin(), kComponents.end());
-  const std::vector<std::string> of_features = feature_components(o);
-  components.insert(components.end(), of_features.begin(), of_features.end());
-  return complete_node_options(o, components);
+  return complete_node_options(o);
 }
 
 Result<void> complete_agent_options(ServerOptions& o) {
@@ -404,7 +400,7 @@ Result<void> complete_agent_options(ServerOptions& o) {
   o.agent = true;
   SKIFF_CHECK(complete_network_options(o));
   SKIFF_CHECK(apply_builtin_flags(o));
-  return complete_node_options(o, kAgentComponents);
+  return complete_node_options(o);
 }
 
 Result<ServerOptions> parse(std::span<const std::string> args,
@@ -517,7 +513,7 @@ void add_role_flags(cli::Flags& flags, ServerOptions& options, bool agent) {
 }
 
 bool is_agent_component(std::string_view component) {
-  return std::ranges::find(kAgentComponents, component) != kAgentComponents.end();
+  return std::ranges::count(component_names(make_features(), true), component) != 0;
 }
 
 std::string server_help() {

@@ -52,6 +52,14 @@ class Feature {
     Invocation invocation = Invocation::subcommand;
   };
 
+  // What --disable can turn off. See ServerOptions::disabled().
+  struct Component {
+    std::string name = {};  // "": none
+    std::string alias = {};
+    // Agents accept the name too, inherit the setting when they join, and imply it by --kubeconfig.
+    bool on_every_node = false;
+  };
+
   enum class Role : std::uint8_t { server, agent };
 
   // The parts of a server. They are valid until stop_server() has returned.
@@ -71,8 +79,7 @@ class Feature {
   // The command line.
 
   virtual std::vector<Command> commands() const { return {}; }
-  // A name that `skiff server --disable` accepts, or "". See ServerOptions::disabled().
-  virtual std::string component_name() const { return {}; }
+  virtual Component component() const { return {}; }
   // Adds flags of `skiff server` or `skiff agent`, after choosing their heading with group(). They
   // can also be set in the configuration file and the environment.
   virtual void add_flags(cli::Flags& /*flags*/, Role /*role*/) {}

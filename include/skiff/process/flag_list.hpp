@@ -27,6 +27,9 @@ std::map<std::string, std::string> public_flag_values(ServerOptions options, boo
 // Returns "" if there is no such flag, so one feature can read another's without depending on it.
 std::string server_flag_value(ServerOptions options, std::string_view name);
 
+// The components that `features` add to --disable of `skiff server` or `skiff agent`.
+std::vector<Feature::Component> feature_components(const Features& features, bool agent);
+
 // Whether `skiff agent` has the flag `name`, and accepts `component` in --disable.
 bool is_agent_flag(std::string_view name);
 bool is_agent_component(std::string_view component);

@@ -36,7 +36,7 @@ HelmSettings helm_settings(const process::ServerOptions& options, const std::str
 
 class HelmFeature final : public Feature {
  public:
-  std::string component_name() const override { return "helm"; }
+  Component component() const override { return {.name = "helm"}; }
 
   void add_flags(cli::Flags& flags, Role role) override {
     if (role != Role::server) return;
@@ -47,7 +47,7 @@ class HelmFeature final : public Feature {
 
   Result<void> add_controllers(const process::ServerOptions& server,
                                Controllers& out) const override {
-    if (server.disabled(component_name())) return {};
+    if (server.disabled(component().name)) return {};
     const auto make = [this, &server](controllers::Context context) {
       return make_helm_controller(context, helm_settings(server, job_image_));
     };

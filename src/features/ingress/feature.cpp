@@ -82,6 +82,10 @@ class BuiltinCleanup final : public controllers::Controller {
 
 class IngressFeature final : public Feature {
  public:
+  Component component() const override {
+    return {.name = "ingress", .alias = "traefik", .on_every_node = true};
+  }
+
   std::vector<Command> commands() const override {
     return {{.name = "ingress-proxy",
              .run = [](std::vector<std::string>) { return proxy_main(); },

@@ -80,7 +80,7 @@ TEST_CASE("an agent with --kubeconfig leaves the network to the cluster") {
   REQUIRE(o.has_value());
   CHECK(o->kubelet_only());
   CHECK(o->pod_network == "cni");
-  for (const char* name : {"proxy", "dns", "ingress", "network-policy"}) CHECK(o->disabled(name));
+  for (const char* name : {"proxy", "dns", "network-policy"}) CHECK(o->disabled(name));
   for (const std::string flag :
        {"--server=https://a:6443", "--token=t", "--token-file=/t", "--autonomous=true",
         "--pod-network=vxlan", "--proxy-mode=nftables", "--deleted-volume-retention=1h"}) {
