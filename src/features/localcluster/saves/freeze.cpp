@@ -8,6 +8,7 @@
 #include <csignal>
 #include <set>
 
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/clock.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/scope_exit.hpp"
@@ -48,7 +49,8 @@ class Freezer {
   pid_t freeze() {
     constexpr Duration kMaxWait = 32s;
     // A process can wait for one that is stopped, as vfork(2) does, so a failed attempt is undone.
-    for (Duration wait = 250ms;; wait *= 2) {
+    for (Backoff backoff(250ms, kMaxWait);;) {
+      const Duration wait = backoff.next();
       const pid_t running = try_freeze(wait);
       if (running == 0) return 0;
       thaw();
