@@ -6,6 +6,7 @@
 
 #include <filesystem>
 
+#include "skiff/api/editors/clientcmd.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/base/unique_fd.hpp"
 #include "skiff/cli/kubeconfig_file.hpp"
@@ -17,6 +18,7 @@ namespace skiff::cli {
 namespace {
 
 namespace fs = std::filesystem;
+namespace clientcmdv1 = api::clientcmdv1;
 using api::Value;
 
 bool is_node_data_dir(const std::string& data_dir) {
@@ -44,8 +46,8 @@ std::string node_data_dir() {
 }
 
 bool has_context(const Value& config, const std::string& name) {
-  return std::ranges::any_of(config["contexts"].items(),
-                             [&](const Value& c) { return c["name"].as_string() == name; });
+  return std::ranges::any_of(clientcmdv1::Config(config).contexts(),
+                             [&](auto context) { return context.name() == name; });
 }
 
 ClusterTarget target_of(const LocalCluster& cluster) {
@@ -75,10 +77,10 @@ Result<ClusterTarget> target_of_context(const std::string& paths, const std::str
   if (!context.empty() && !has_context(config, context)) {
     return Error{Code::not_found, "there is no context \"" + context + "\" in " + paths};
   }
-  if (!context.empty()) config.set("current-context", context);
+  if (!context.empty()) api::edit<clientcmdv1::Config>(config).set_current_context(context);
   ClusterTarget target;
   target.kubeconfig = paths;
-  target.context = config["current-context"].as_string();
+  target.context = clientcmdv1::Config(config).current_context();
   for (const std::string& path : split_nonempty<std::string>(paths, ":")) {
     const auto file_config = read_kubeconfigs(path);
     if (!file_config || !has_context(*file_config, target.context)) continue;
@@ -89,7 +91,8 @@ Result<ClusterTarget> target_of_context(const std::string& paths, const std::str
   const fs::path file = target.kubeconfig;
   if (target.local) {
     target.data_dir = target.local->file("node-1");
-  } else if (file.filename() == "kubeconfig" && config["clusters"].size() == 1 &&
+  } else if (file.filename() == "kubeconfig" &&
+             clientcmdv1::Config(config).clusters().size() == 1 &&
              is_node_data_dir(fs::absolute(file).parent_path())) {
     target.data_dir = fs::absolute(file).parent_path();
   }

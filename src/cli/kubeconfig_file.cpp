@@ -11,6 +11,7 @@
 #include <sstream>
 #include <utility>
 
+#include "skiff/api/editors/clientcmd.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
@@ -22,6 +23,7 @@ namespace skiff::cli {
 namespace {
 
 namespace fs = std::filesystem;
+namespace clientcmdv1 = api::clientcmdv1;
 using api::Value;
 
 // Sets an entry by name in the clusters, users or contexts list.
@@ -59,21 +61,22 @@ const Value& first_entry(const Value& config, const std::string& kind) {
 bool owns_cluster(const Value& server_config, const Value& cluster) {
   // The port can change at a restart. The CA alone is not enough: a restored snapshot shares it.
   const auto host = [](const Value& c) {
-    const std::string& server = c["server"].as_string();
+    const std::string& server = clientcmdv1::Cluster(c).server();
     return server.substr(0, server.rfind(':'));
   };
   const Value& ours = first_entry(server_config, "cluster");
   return !ours.is_null() && host(cluster) == host(ours) &&
-         cluster["certificate-authority-data"] == ours["certificate-authority-data"];
+         clientcmdv1::Cluster(cluster).certificate_authority_data() ==
+             clientcmdv1::Cluster(ours).certificate_authority_data();
 }
 
 bool owns_user(const Value& server_config, const Value& user) {
   const Value& ours = first_entry(server_config, "user");
   if (user == ours) return true;
   // The certificate may have been renewed since the entry was written.
-  const auto pem = base64_decode(user["client-certificate-data"].as_string());
+  const auto pem = base64_decode(clientcmdv1::AuthInfo(user).client_certificate_data());
   const auto ca = base64_decode(
-      first_entry(server_config, "cluster")["certificate-authority-data"].as_string());
+      clientcmdv1::Config(server_config).clusters()[0].cluster().certificate_authority_data());
   if (!pem || !ca || user.size() != ours.size()) return false;
   const auto certificate = pki::Certificate::from_pem(*pem);
   return certificate &&
@@ -86,15 +89,15 @@ struct ForeignEntries {
       : user_name(name) {
     const Value context_entry = named_entry(config, "context", name);
     // A file that began as a copy of `server_config` has that file's user name.
-    const std::string& copied = first_entry(server_config, "context")["user"].as_string();
-    if (context_entry["user"].as_string() == copied) user_name = copied;
+    const std::string& copied = clientcmdv1::Config(server_config).contexts()[0].context().user();
+    if (clientcmdv1::Context(context_entry).user() == copied) user_name = copied;
     const Value cluster_entry = named_entry(config, "cluster", name);
     const Value user_entry = named_entry(config, "user", user_name);
     cluster = !cluster_entry.is_null() && !owns_cluster(server_config, cluster_entry);
     user = !user_entry.is_null() && !owns_user(server_config, user_entry);
     context = !context_entry.is_null() &&
-              (cluster_entry.is_null() || context_entry["cluster"].as_string() != name ||
-               context_entry["user"].as_string() != user_name);
+              (cluster_entry.is_null() || clientcmdv1::Context(context_entry).cluster() != name ||
+               clientcmdv1::Context(context_entry).user() != user_name);
   }
   bool any() const { return cluster || user || context; }
 
@@ -112,8 +115,8 @@ bool is_earlier_copy(const Value& config, const Value& server_config) {
     if (config[list][std::size_t{0}]["name"] != server_config[list][std::size_t{0}]["name"])
       return false;
   }
-  return first_entry(config, "cluster")["server"] ==
-         first_entry(server_config, "cluster")["server"];
+  return clientcmdv1::Config(config).clusters()[0].cluster().server() ==
+         clientcmdv1::Config(server_config).clusters()[0].cluster().server();
 }
 
 // kubectl's lock file. The process that creates it holds the lock.
@@ -219,17 +222,19 @@ Result<Value> read_kubeconfigs(const std::string& paths) {
     for (const char* list : {"clusters", "users", "contexts"}) {
       for (const Value& entry : (*config)[list].items()) merged.member(list).push_back(entry);
     }
-    if (merged["current-context"].as_string().empty()) {
-      merged.set("current-context", (*config)["current-context"].as_string());
+    if (clientcmdv1::Config(merged).current_context().empty()) {
+      api::edit<clientcmdv1::Config>(merged).set_current_context(
+          clientcmdv1::Config(*config).current_context());
     }
   }
   return merged;
 }
 
 bool is_current_cluster(const Value& config, const Value& server_config) {
-  const Value context = named_entry(config, "context", config["current-context"].as_string());
+  const Value context =
+      named_entry(config, "context", clientcmdv1::Config(config).current_context());
   return owns_cluster(server_config,
-                      named_entry(config, "cluster", context["cluster"].as_string()));
+                      named_entry(config, "cluster", clientcmdv1::Context(context).cluster()));
 }
 
 std::string add_context(Value& config, const Value& server_config, const std::string& name,
@@ -259,10 +264,11 @@ bool remove_context(Value& config, const Value& server_config, const std::string
   bool changed = remove_named_entry(config, "clusters", name);
   if (!foreign.user) changed |= remove_named_entry(config, "users", foreign.user_name);
   if (foreign.context || !remove_named_entry(config, "contexts", name)) return changed;
-  if (config["current-context"].as_string() == name) {
+  if (clientcmdv1::Config(config).current_context() == name) {
     const bool exists = !named_entry(config, "context", previous).is_null() ||
                         !named_entry(others, "context", previous).is_null();
-    config.set("current-context", exists && previous != name ? previous : "");
+    api::edit<clientcmdv1::Config>(config).set_current_context(exists && previous != name ? previous
+                                                                                          : "");
   }
   return true;
 }
@@ -280,8 +286,9 @@ Result<void> export_kubeconfig(const std::string& path, const std::string& text)
   return change_kubeconfig(path, [&](Value& config) {
     const Value before = config;
     const std::string name =
-        add_context(config, server_config, server_config["current-context"].as_string());
-    if (config["current-context"].as_string().empty()) config.set("current-context", name);
+        add_context(config, server_config, clientcmdv1::Config(server_config).current_context());
+    if (clientcmdv1::Config(config).current_context().empty())
+      api::edit<clientcmdv1::Config>(config).set_current_context(name);
     return config != before;
   });
 }

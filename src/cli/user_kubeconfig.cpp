@@ -4,6 +4,7 @@
 
 #include <filesystem>
 
+#include "skiff/api/editors/clientcmd.hpp"
 #include "skiff/cli/kubeconfig_file.hpp"
 #include "skiff/cli/local_user.hpp"
 
@@ -11,6 +12,7 @@ namespace skiff::cli {
 namespace {
 
 namespace fs = std::filesystem;
+namespace clientcmdv1 = api::clientcmdv1;
 using api::Value;
 
 constexpr const char* kRootExtension = "skiff.io/root-cluster";
@@ -25,7 +27,7 @@ void mark_as_root_cluster(Value& server_config, const std::string& name) {
 
 // Returns the context that was current in the file `path` before skiff added its own.
 std::string context_before(const std::string& path, const Value& config) {
-  const std::string& current = config["current-context"].as_string();
+  const std::string& current = clientcmdv1::Config(config).current_context();
   const std::optional<LocalCluster> cluster = LocalCluster::current(config);
   if (!cluster) return current;
   const auto settings = cluster->settings();
@@ -84,7 +86,7 @@ Result<void> merge_kubeconfig(const LocalCluster& cluster, LocalClusterSettings&
   const auto add = [&](Value& config) {
     added.previous_context = context_before(path, config);
     added.name = add_context(config, server_config, added.name, others);
-    config.set("current-context", added.name);
+    api::edit<clientcmdv1::Config>(config).set_current_context(added.name);
     return true;
   };
   const std::string directory = fs::path(path).parent_path();
@@ -107,8 +109,8 @@ Result<void> unmerge_kubeconfig(const AddedContext& added, const Value& server_c
   SKIFF_CHECK(change_kubeconfig(added.kubeconfig, [&](Value& config) {
     const bool changed = remove_context(config, server_config, added.name, next_context(added),
                                         others ? *others : Value());
-    const bool empty =
-        config["contexts"].empty() && config["clusters"].empty() && config["users"].empty();
+    const clientcmdv1::Config rest(config);
+    const bool empty = rest.contexts().empty() && rest.clusters().empty() && rest.users().empty();
     // While the file is locked, or a context that was just added would go with it.
     removed = empty && added.created_kubeconfig && ::unlink(added.kubeconfig.c_str()) == 0;
     return changed && !removed;
@@ -128,13 +130,14 @@ Error RootCluster::needs_sudo() const {
 std::vector<RootCluster> root_clusters(const Value& kubeconfig) {
   std::vector<RootCluster> out;
   if (::geteuid() == 0) return out;
-  for (const Value& context : kubeconfig["contexts"].items()) {
-    for (const Value& cluster : kubeconfig["clusters"].items()) {
-      if (cluster["name"] != context["context"]["cluster"]) continue;
-      for (const Value& extension : cluster["cluster"]["extensions"].items()) {
+  const clientcmdv1::Config config(kubeconfig);
+  for (const auto context : config.contexts()) {
+    for (const auto cluster : config.clusters()) {
+      if (cluster.name() != context.context().cluster()) continue;
+      for (const Value& extension : cluster.cluster().json()["extensions"].items()) {
         if (extension["name"].as_string() != kRootExtension) continue;
-        out.push_back({extension["extension"]["name"].as_string(), context["name"].as_string(),
-                       cluster["cluster"]["server"].as_string()});
+        out.push_back({extension["extension"]["name"].as_string(), context.name(),
+                       cluster.cluster().server()});
       }
     }
   }

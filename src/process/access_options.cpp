@@ -95,33 +95,34 @@ Result<Value> oidc_entry(const AccessOptions& o) {
   if (o.oidc_issuer.empty() || o.oidc_client.empty()) {
     return bad_request("--oidc-issuer-url and --oidc-client-id must be set together");
   }
-  Value issuer = Value::object({{"url", o.oidc_issuer}});
-  issuer.set("audiences", Value::array({o.oidc_client}));
+  Value out;
+  const auto jwt = api::edit<api::configv1::JWTAuthenticator>(out);
+  jwt.issuer().set_url(o.oidc_issuer).audiences().add(o.oidc_client);
   if (!o.oidc_ca.empty()) {
     SKIFF_TRY(std::string pem, files::read(o.oidc_ca));
-    issuer.set("certificateAuthority", std::move(pem));
+    jwt.issuer().set_certificate_authority(std::move(pem));
   }
   std::string prefix = o.oidc_username_prefix;
   if (prefix.empty() && o.oidc_username_claim != "email") prefix = o.oidc_issuer + "#";
   if (prefix == "-") prefix.clear();
-  Value mappings = Value::object();
-  mappings.set("username", Value::object({{"claim", o.oidc_username_claim}, {"prefix", prefix}}));
+  jwt.claim_mappings().username().set_claim(o.oidc_username_claim).set_prefix(Value(prefix));
   if (!o.oidc_groups_claim.empty()) {
-    mappings.set("groups",
-                 Value::object({{"claim", o.oidc_groups_claim}, {"prefix", o.oidc_groups_prefix}}));
+    jwt.claim_mappings()
+        .groups()
+        .set_claim(o.oidc_groups_claim)
+        .set_prefix(Value(o.oidc_groups_prefix));
   }
-  Value rules = Value::array();
+  jwt.claim_validation_rules().reset();
   for (const std::string& required : o.oidc_required) {
     const std::size_t equals = required.find('=');
     if (equals == std::string::npos || equals == 0) {
       return bad_request("--oidc-required-claim " + required + ": expected CLAIM=VALUE");
     }
-    rules.push_back(Value::object(
-        {{"claim", required.substr(0, equals)}, {"requiredValue", required.substr(equals + 1)}}));
+    jwt.claim_validation_rules()
+        .add()
+        .set_claim(required.substr(0, equals))
+        .set_required_value(required.substr(equals + 1));
   }
-  Value out = Value::object({{"issuer", std::move(issuer)}});
-  out.set("claimMappings", std::move(mappings));
-  out.set("claimValidationRules", std::move(rules));
   return out;
 }
 

@@ -11,6 +11,7 @@
 
 #include "commands.hpp"
 #include "open_forwards.hpp"
+#include "skiff/api/editors/clientcmd.hpp"
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/cli/kubeconfig_file.hpp"
@@ -155,7 +156,7 @@ Value switchable_clusters(const std::string& kubeconfig) {
     const auto settings = cluster.settings();
     if (!settings || !cluster.require_running()) continue;
     for (const cli::AddedContext& added : settings->contexts) {
-      config->set("current-context", added.name);
+      api::edit<api::clientcmdv1::Config>(*config).set_current_context(added.name);
       const auto selected = cli::LocalCluster::current(*config);
       if (!selected || selected->directory() != cluster.directory()) continue;
       const std::string server = "https://127.0.0.1:" + std::to_string(settings->port);

@@ -4,12 +4,14 @@
 #include <cstdio>
 
 #include "output.hpp"
+#include "skiff/api/editors/clientcmd.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/cli/kubeconfig_file.hpp"
 
 namespace skiff::kubectl {
 namespace {
 
+namespace clientcmdv1 = api::clientcmdv1;
 using api::Value;
 
 int fail(const std::string& message) {
@@ -17,51 +19,51 @@ int fail(const std::string& message) {
   return 1;
 }
 
-const Value* find_named(const Value& list, const std::string& name) {
-  for (const Value& v : list.items()) {
-    if (v["name"].as_string() == name) return &v;
+template <class Named>
+const Value* find_named(api::ListView<Named> list, const std::string& name) {
+  for (const Named entry : list) {
+    if (entry.name() == name) return &entry.json();
   }
   return nullptr;
 }
 
 // Keeps one context, by default the current one, with its cluster and user.
 bool minify(Value& config, std::string name) {
-  if (name.empty()) name = config["current-context"].as_string();
-  const Value* found = find_named(config["contexts"], name);
+  if (name.empty()) name = clientcmdv1::Config(config).current_context();
+  const Value* found = find_named(clientcmdv1::Config(config).contexts(), name);
   if (found == nullptr) return false;
-  const Value context = (*found)["context"];
-  const auto keep = [&](const char* list, const std::string& wanted) {
-    const Value* entry = find_named(config[list], wanted);
+  const api::Document<clientcmdv1::Context> context(clientcmdv1::NamedContext(*found).context());
+  const auto keep = [&](const char* list, const Value* entry) {
     config.set(list, entry != nullptr ? Value::array({*entry}) : Value());
   };
-  keep("contexts", name);
-  keep("clusters", context["cluster"].as_string());
-  keep("users", context["user"].as_string());
-  config.set("current-context", name);
+  keep("contexts", found);
+  keep("clusters", find_named(clientcmdv1::Config(config).clusters(), context->cluster()));
+  keep("users", find_named(clientcmdv1::Config(config).users(), context->user()));
+  api::edit<clientcmdv1::Config>(config).set_current_context(name);
   return true;
 }
 
 int print_contexts(const Value& config, const Request& r) {
-  const std::string& current = config["current-context"].as_string();
+  const std::string& current = clientcmdv1::Config(config).current_context();
   const std::vector<std::string> names(r.arguments.begin() + 1, r.arguments.end());
   for (const std::string& name : names) {
-    if (find_named(config["contexts"], name) == nullptr)
+    if (find_named(clientcmdv1::Config(config).contexts(), name) == nullptr)
       return fail("context " + name + " not found");
   }
   std::vector<Row> rows;
   if (r.output != "name" && !r.no_headers) {
     rows.push_back({"CURRENT", "NAME", "CLUSTER", "AUTHINFO", "NAMESPACE"});
   }
-  for (const Value& c : config["contexts"].items()) {
-    const std::string& name = c["name"].as_string();
+  for (const auto c : clientcmdv1::Config(config).contexts()) {
+    const std::string& name = c.name();
     if (!names.empty() && std::ranges::count(names, name) == 0) continue;
     if (r.output == "name") {
       rows.push_back({name});
       continue;
     }
-    const Value& fields = c["context"];
-    rows.push_back({name == current ? "*" : "", name, fields["cluster"].as_string(),
-                    fields["user"].as_string(), fields["namespace"].as_string()});
+    const auto fields = c.context();
+    rows.push_back(
+        {name == current ? "*" : "", name, fields.cluster(), fields.user(), fields.namespace_()});
   }
   std::sort(rows.begin() + (rows.empty() || r.output == "name" || r.no_headers ? 0 : 1), rows.end(),
             [&](const Row& a, const Row& b) {
@@ -95,14 +97,14 @@ int set_context(const std::string& path, const Value& config, const Request& r,
   if (r.options.enabled("current") == (r.arguments.size() == 2))
     return fail("specify either a context name or --current");
   const std::string name =
-      r.options.enabled("current") ? config["current-context"].as_string() : r.arguments[1];
-  if (find_named(config["contexts"], name) == nullptr) {
+      r.options.enabled("current") ? clientcmdv1::Config(config).current_context() : r.arguments[1];
+  if (find_named(clientcmdv1::Config(config).contexts(), name) == nullptr) {
     return fail("no context exists with the name: \"" + name + "\"");
   }
   const auto result = cli::change_kubeconfig(path, [&](Value& c) {
     if (!namespace_given) return false;
-    for (Value& entry : c.member("contexts").mutable_items()) {
-      if (entry["name"].as_string() == name) entry.member("context").set("namespace", r.ns);
+    for (const auto entry : api::edit<clientcmdv1::Config>(c).contexts().items()) {
+      if (entry.view().name() == name) entry.context().set_namespace(r.ns);
     }
     return true;
   });
@@ -125,7 +127,7 @@ int config_main(const Request& request, bool namespace_given) {
   const std::string subcommand = request.arguments.empty() ? "" : request.arguments[0];
   if (subcommand == "get-contexts") return print_contexts(*config, request);
   if (subcommand == "current-context") {
-    const std::string& current = (*config)["current-context"].as_string();
+    const std::string& current = clientcmdv1::Config(*config).current_context();
     if (current.empty()) return fail("current-context is not set");
     std::printf("%s\n", current.c_str());
     return 0;
@@ -143,11 +145,11 @@ int config_main(const Request& request, bool namespace_given) {
   }
   if ((subcommand == "use-context" || subcommand == "use") && request.arguments.size() == 2) {
     const std::string& name = request.arguments[1];
-    if (find_named((*config)["contexts"], name) == nullptr) {
+    if (find_named(clientcmdv1::Config(*config).contexts(), name) == nullptr) {
       return fail("no context exists with the name: \"" + name + "\"");
     }
     const auto result = cli::change_kubeconfig(path, [&](Value& c) {
-      c.set("current-context", name);
+      api::edit<clientcmdv1::Config>(c).set_current_context(name);
       return true;
     });
     if (!result) return fail(result.error().message);

@@ -4,6 +4,7 @@
 #include <deque>
 
 #include "skiff/api/selector.hpp"
+#include "skiff/api/views/apidiscovery.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/kubectl/session.hpp"
 
@@ -17,45 +18,45 @@ struct StringPool {
   std::deque<std::string> texts;
   std::deque<std::vector<std::string_view>> lists;
 
-  std::string_view intern(const Value& text) { return texts.emplace_back(text.as_string()); }
-  std::span<const std::string_view> intern_list(const Value& list) {
+  std::string_view intern(const std::string& text) { return texts.emplace_back(text); }
+  std::span<const std::string_view> intern_list(api::ListView<std::string> list) {
     auto& out = lists.emplace_back();
-    for (const Value& item : list.items()) out.push_back(intern(item));
+    for (const std::string& item : list) out.push_back(intern(item));
     return out;
   }
 };
 
 namespace {
 
-std::uint16_t verbs_of(const Value& list) {
+std::uint16_t verbs_of(api::ListView<std::string> list) {
   constexpr std::pair<std::string_view, api::Verb> kVerbs[] = {
       {"get", api::kGet},       {"list", api::kList},
       {"watch", api::kWatch},   {"create", api::kCreate},
       {"update", api::kUpdate}, {"patch", api::kPatch},
       {"delete", api::kDelete}, {"deletecollection", api::kDeleteCollection}};
   std::uint16_t verbs = 0;
-  for (const Value& item : list.items()) {
+  for (const std::string& item : list) {
     for (const auto& [name, verb] : kVerbs) {
-      if (item.as_string() == name) verbs |= verb;
+      if (item == name) verbs |= verb;
     }
   }
   return verbs;
 }
 
-// The arguments are unstructured: apidiscovery.k8s.io has no schema, and so no views.
-void add_discovered_kind(Session& s, StringPool& strings, const Value& group, const Value& version,
-                         const Value& resource) {
+void add_discovered_kind(Session& s, StringPool& strings, const std::string& group,
+                         const std::string& version,
+                         api::apidiscoveryv2::APIResourceDiscovery resource) {
   Resource r;
-  r.group = strings.intern(Value(api::ObjectView(group).name()));
-  r.version = strings.intern(version["version"]);
-  r.plural = strings.intern(resource["resource"]);
+  r.group = strings.intern(group);
+  r.version = strings.intern(version);
+  r.plural = strings.intern(resource.resource());
   if (api::find_resource(r.group, r.version, r.plural) != nullptr) return;
-  r.singular = strings.intern(resource["singularResource"]);
-  r.kind = strings.intern(resource["responseKind"]["kind"]);
-  r.namespaced = resource["scope"].as_string() == "Namespaced";
-  r.short_names = strings.intern_list(resource["shortNames"]);
-  r.categories = strings.intern_list(resource["categories"]);
-  r.verbs = verbs_of(resource["verbs"]);
+  r.singular = strings.intern(resource.singular_resource());
+  r.kind = strings.intern(resource.response_kind().kind());
+  r.namespaced = resource.scope() == api::apidiscoveryv2::ResourceScope::kNamespaced;
+  r.short_names = strings.intern_list(resource.short_names());
+  r.categories = strings.intern_list(resource.categories());
+  r.verbs = verbs_of(resource.verbs());
   r.storage_group = r.group;
   r.storage_version = r.version;
   s.discovered_kinds.push_back(r);
@@ -91,10 +92,10 @@ Task<Result<void>> discover_kinds(Session* s) {
   SKIFF_CO_TRY(const Value groups, api::parse_json(response.body, {1U << 28U, 1000}));
   const auto strings = std::make_shared<StringPool>();
   s->discovered_strings = strings;
-  for (const Value& group : groups["items"].items()) {
-    for (const Value& version : group["versions"].items()) {
-      for (const Value& resource : version["resources"].items())
-        add_discovered_kind(*s, *strings, group, version, resource);
+  for (const auto group : api::apidiscoveryv2::APIGroupDiscoveryList(groups).items()) {
+    for (const auto version : group.versions()) {
+      for (const auto resource : version.resources())
+        add_discovered_kind(*s, *strings, group.name(), version.version(), resource);
     }
   }
   co_return Result<void>();

@@ -10,6 +10,7 @@
 
 #include "commands.hpp"
 #include "operations.hpp"
+#include "skiff/api/views/clientcmd.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/cluster_selector.hpp"
 #include "skiff/cli/confirm.hpp"
@@ -312,7 +313,7 @@ int start_main(std::vector<std::string> args) {
 int down_main(std::vector<std::string> args) {
   const auto current_context = [] {
     const auto config = cli::user_kubeconfig();
-    return config ? (*config)["current-context"].as_string() : std::string();
+    return config ? api::clientcmdv1::Config(*config).current_context() : std::string();
   };
   const std::string before = current_context();
   const int code = run_on_clusters(

@@ -14,6 +14,7 @@
 #include "saves/pod_readiness.hpp"
 #include "saves/saved_cluster.hpp"
 #include "saves/tree_archive.hpp"
+#include "skiff/api/editors/clientcmd.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
@@ -180,15 +181,14 @@ Result<void> check_nothing_is_mounted(const cli::LocalCluster& cluster) {
 // Removes a context whose keys are lost, or the new keys would get a context with another name.
 // Without the keys, only the server's port shows that the entries are still the cluster's.
 Result<void> remove_outdated_context(const cli::AddedContext& added, std::int64_t port) {
-  SKIFF_TRY(const api::Value config, cli::read_kubeconfigs(added.kubeconfig));
-  api::Value outdated = api::Value::object();
-  for (const char* list : {"clusters", "users"}) {
-    for (const api::Value& entry : config[list].items()) {
-      if (entry["name"].as_string() == added.name) outdated.member(list).push_back(entry);
-    }
-  }
-  const api::Value& cluster = std::as_const(outdated)["clusters"][std::size_t{0}]["cluster"];
-  if (!cluster["server"].as_string().ends_with(":" + std::to_string(port))) return {};
+  SKIFF_TRY(api::Value outdated, cli::read_kubeconfigs(added.kubeconfig));
+  const auto config = api::edit<api::clientcmdv1::Config>(outdated);
+  const auto is_other = [&](auto entry) { return entry.name() != added.name; };
+  config.clusters().erase_if(is_other);
+  config.users().erase_if(is_other);
+  config.clear_contexts();
+  const auto cluster = config.view().clusters()[0].cluster();
+  if (!cluster.server().ends_with(":" + std::to_string(port))) return {};
   return cli::unmerge_kubeconfig(added, outdated);
 }
 
