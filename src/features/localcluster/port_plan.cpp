@@ -4,6 +4,7 @@
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/linux/netlink.hpp"
 #include "skiff/localcluster/namespace_init.hpp"
+#include "skiff/localcluster/views/gatewayports.hpp"
 
 namespace skiff::localcluster {
 namespace {
@@ -70,13 +71,12 @@ PortPlan ports_of_pod(const api::Value& object) {
   return plan;
 }
 
-// Gateways are unstructured here, because their views belong to the optional ingress feature. Those
-// of other controllers are exposed by a Service, which takes precedence.
+// Gateways of other controllers are exposed by a Service, which takes precedence.
 PortPlan ports_of_gateway(const api::Value& gateway) {
   PortPlan plan;
-  for (const api::Value& listener : gateway["spec"]["listeners"].items()) {
-    if (!listener["protocol"].as_string().starts_with("HTTP")) continue;
-    const auto number = static_cast<std::uint16_t>(listener["port"].as_int());
+  for (const auto listener : api::gatewayportsv1::Gateway(gateway).spec().listeners()) {
+    if (!listener.protocol().starts_with("HTTP")) continue;
+    const auto number = static_cast<std::uint16_t>(listener.port());
     add_target(plan, {number, false},
                {PortTarget::Kind::gateway, "gateway/" + port_label(gateway, number),
                 machine_address(1), number});
