@@ -39,9 +39,9 @@ void set_named_entry(Value& config, const char* list, const std::string& name, c
 }
 
 bool remove_named_entry(Value& config, const char* list, const std::string& name) {
-  Value* all = config.find(list);
-  if (all == nullptr || !all->is_array()) return false;
-  return std::erase_if(all->mutable_items(),
+  Value* entries = config.find(list);
+  if (entries == nullptr || !entries->is_array()) return false;
+  return std::erase_if(entries->mutable_items(),
                        [&](const Value& v) { return v["name"].as_string() == name; }) > 0;
 }
 
@@ -313,9 +313,9 @@ std::string find_kubeconfig(const std::string& given) {
   // The default data directory of `skiff server`.
   const std::string xdg = getenv_or_empty("XDG_DATA_HOME");
   const std::string data = xdg.empty() ? home + "/.local/share" : xdg;
-  const std::string server_path =
+  const std::string server_kubeconfig =
       (::geteuid() == 0 ? std::string("/var/lib") : data) + "/skiff/kubeconfig";
-  if (::access(server_path.c_str(), R_OK) == 0) return server_path;
+  if (::access(server_kubeconfig.c_str(), R_OK) == 0) return server_kubeconfig;
   return home + "/.kube/config";
 }
 

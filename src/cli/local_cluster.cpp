@@ -96,8 +96,8 @@ Result<PublishedPort> PublishedPort::parse(std::string_view text) {
   const auto ports = split(next_token(rest, '/'), ':');
   PublishedPort out{parse_integer<std::uint16_t>(ports.front()).value_or(0),
                     parse_integer<std::uint16_t>(ports.back()).value_or(0), iequals(rest, "udp")};
-  const bool protocol = rest.empty() || out.udp || iequals(rest, "tcp");
-  if (protocol && ports.size() <= 2 && out.host != 0 && out.cluster != 0) return out;
+  const bool valid_protocol = rest.empty() || out.udp || iequals(rest, "tcp");
+  if (valid_protocol && ports.size() <= 2 && out.host != 0 && out.cluster != 0) return out;
   return bad_request("--publish " + std::string(text) +
                      ": expected HOST-PORT:PORT or HOST-PORT:PORT/udp, such as 8080:80");
 }
@@ -106,8 +106,9 @@ Result<NodeMount> NodeMount::parse(std::string_view text) {
   const auto parts = split(text, ':');
   NodeMount out{std::string(parts[0]), std::string(parts[parts.size() > 1 ? 1 : 0]),
                 parts.size() == 3 && parts[2] == "ro", parts.size() == 3 && parts[2] == "squash"};
-  const bool target = out.target.starts_with('/') && fs::path(out.target).lexically_normal() != "/";
-  if (target && !out.source.empty() && (parts.size() < 3 || out.read_only || out.squash))
+  const bool valid_target =
+      out.target.starts_with('/') && fs::path(out.target).lexically_normal() != "/";
+  if (valid_target && !out.source.empty() && (parts.size() < 3 || out.read_only || out.squash))
     return out;
   return bad_request(
       "--mounts " + std::string(text) +

@@ -101,8 +101,8 @@ void print_encryption(const std::string& name, const api::Value& e) {
   }
 }
 
-Task<Result<void>> broadcast(std::vector<ServerClient>* servers, std::string path, std::string body,
-                             bool print_status) {
+Task<Result<void>> send_to_all_servers(std::vector<ServerClient>* servers, std::string path,
+                                       std::string body, bool print_status) {
   for (const ServerClient& server : *servers) {
     const http::Method method =
         path.ends_with("/encryption") ? http::Method::get : http::Method::post;
@@ -131,17 +131,18 @@ Task<Result<void>> encryption(Env env, AdminArguments arguments) {
   const std::string root = "/skiff/v1/encryption";
   const std::string verb = arguments.positional[0];
   if (arguments.output.json()) co_return co_await print_encryption_json(&servers, root);
-  if (verb == "status") co_return co_await broadcast(&servers, root, "", true);
-  if (verb == "reload") co_return co_await broadcast(&servers, root + "/reload", "", true);
+  if (verb == "status") co_return co_await send_to_all_servers(&servers, root, "", true);
+  if (verb == "reload")
+    co_return co_await send_to_all_servers(&servers, root + "/reload", "", true);
   // Distribute the key to all servers before any uses it. An unreachable server prevents the
   // rotation.
   const pki::EncryptionKeys key = pki::EncryptionKeys::generate(*env.random);
   api::Value body = api::Value::object({{"key", key.to_text()}, {"encrypt", false}});
   std::string text = api::to_json(body);
-  SKIFF_CO_CHECK(co_await broadcast(&servers, root + "/keys", std::move(text), false));
+  SKIFF_CO_CHECK(co_await send_to_all_servers(&servers, root + "/keys", std::move(text), false));
   body.set("encrypt", true);
   text = api::to_json(body);
-  co_return co_await broadcast(&servers, root + "/keys", std::move(text), true);
+  co_return co_await send_to_all_servers(&servers, root + "/keys", std::move(text), true);
 }
 
 void print_upgrade_status(const api::Value& status) {

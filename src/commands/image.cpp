@@ -125,9 +125,9 @@ Task<Result<std::optional<api::Value>>> call_local_kubelet(Env env, Arguments ar
   request.timeout = 1h;  // for large images
   http::ClientRequest pulls;
   pulls.url = images + "/pulls";
-  std::string pulled = path == "/pull" ? args.positional[1] : "";
+  std::string pulled_ref = path == "/pull" ? args.positional[1] : "";
   auto pending_call = http.request(request);
-  auto progress = show_pull_progress(env, &http, std::move(pulls), std::move(pulled));
+  auto progress = show_pull_progress(env, &http, std::move(pulls), std::move(pulled_ref));
   auto finished = co_await race_for(std::move(pending_call), std::move(progress));
   Result<http::ClientResponse> response = std::move(*finished);
   const auto node_unavailable = [&] {

@@ -25,7 +25,7 @@ api::Value inspect_image(const std::string& engine, const std::string& image) {
   return list ? (*list)[std::size_t{0}] : api::Value();
 }
 
-// The engines in the order to try. If both have the image, the one that built it last comes first.
+// The engines in the order to try. If they have different images, only that of the newer one.
 std::vector<std::string> engines_for(const std::string& image) {
   const api::Value docker = inspect_image("docker", image);
   if (docker.is_null()) return {"podman", "docker"};

@@ -19,7 +19,7 @@ class ImageSpool {
 
   // Reads `fd` to its end.
   Result<std::string> copy(int fd, const std::string& directory);
-  // Runs `docker save` or, if that fails, `podman save`.
+  // Runs `docker save` or `podman save`, preferring the engine that has the newer image.
   Result<std::string> save_from_engine(const std::string& image, const std::string& directory);
 
  private:

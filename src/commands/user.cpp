@@ -173,10 +173,10 @@ Task<Result<std::vector<std::pair<Ref, client::ObjectPtr>>>> list_bindings(
     client::HttpClient* client, std::string prefix) {
   std::vector<std::pair<Ref, client::ObjectPtr>> out;
   const client::ListOptions all;
-  for (const Ref* kind : {&kClusterRoleBindings, &kRoleBindings}) {
-    SKIFF_CO_TRY(const client::List list, co_await client->list(*kind, all));
+  for (const Ref* resource : {&kClusterRoleBindings, &kRoleBindings}) {
+    SKIFF_CO_TRY(const client::List list, co_await client->list(*resource, all));
     for (const client::ObjectPtr& binding : list.items) {
-      if (binding->name().starts_with(prefix)) out.emplace_back(*kind, binding);
+      if (binding->name().starts_with(prefix)) out.emplace_back(*resource, binding);
     }
   }
   co_return out;
@@ -195,8 +195,8 @@ Task<Result<void>> remove_user(Env env, UserArguments arguments) {
     co_return Error{Code::not_found,
                     arguments.positional[1] + " has no role bindings created by skiff user add"};
   }
-  for (const auto& [kind, binding] : found) {
-    const Ref ref = kind.at(binding->key());
+  for (const auto& [resource, binding] : found) {
+    const Ref ref = resource.at(binding->key());
     SKIFF_CO_CHECK(co_await client->remove(ref));
   }
   std::printf(
@@ -211,7 +211,7 @@ Task<Result<void>> list_users(Env env, UserArguments arguments) {
   std::string prefix = "skiff:user:";
   SKIFF_CO_TRY(const auto found, co_await list_bindings(client.get(), std::move(prefix)));
   Value items = Value::array();
-  for (const auto& [kind, binding] : found) {
+  for (const auto& [resource, binding] : found) {
     const RoleBinding view(binding->root());
     const auto subject = view.subjects()[0];
     items.push_back(Value::object({{"user", subject.is_set() ? Value(subject.name()) : Value()},

@@ -55,11 +55,12 @@ Task<Result<void>> write_endpoints(registry::Registry* registry, std::vector<std
   context.leadership = std::move(leadership);
   context.user = std::make_shared<registry::User>(
       registry::User{.name = "system:apiserver", .groups = {"system:masters"}});
-  const api::Resource* kinds[] = {api::find_resource("", "v1", "endpoints"),
-                                  api::find_resource("discovery.k8s.io", "v1", "endpointslices")};
+  const api::Resource* resources[] = {
+      api::find_resource("", "v1", "endpoints"),
+      api::find_resource("discovery.k8s.io", "v1", "endpointslices")};
   api::Value documents[] = {endpoints_of(addresses), slice_of(addresses)};
   for (int i = 0; i < 2; ++i) {
-    registry::Target target{kinds[i], "default", "kubernetes", ""};
+    registry::Target target{resources[i], "default", "kubernetes", ""};
     const bool exists = registry->get(target).has_value();
     Result<registry::Written> written = Error{};
     if (exists) {
@@ -101,8 +102,8 @@ std::vector<std::string> endpoint_urls(const api::Object& slice) {
 }
 
 std::vector<std::string> published_servers(registry::Registry& registry) {
-  const auto* kind = api::find_resource("discovery.k8s.io", "v1", "endpointslices");
-  const auto slice = registry.get({kind, "default", "kubernetes", ""});
+  const auto* resource = api::find_resource("discovery.k8s.io", "v1", "endpointslices");
+  const auto slice = registry.get({resource, "default", "kubernetes", ""});
   return slice ? endpoint_urls(*registry::object_of(*slice)) : std::vector<std::string>();
 }
 

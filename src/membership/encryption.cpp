@@ -246,16 +246,17 @@ api::Value Encryption::status() const {
 
 Result<std::string> run_key_command(const std::string& command, Duration limit) {
   const std::string what = "\"" + command + "\"";
-  auto end = sys::run_program({.argv = {"sh", "-c", command}, .timeout = limit});
-  if (!end && end.error().code == Code::timeout) {
+  auto result = sys::run_program({.argv = {"sh", "-c", command}, .timeout = limit});
+  if (!result && result.error().code == Code::timeout) {
     return Error{Code::unavailable, what + " timed out"};
   }
-  if (!end && end.error().code == Code::too_large) {
+  if (!result && result.error().code == Code::too_large) {
     return Error{Code::unavailable, what + " exceeded the output size limit"};
   }
-  if (!end) return end.error();
-  if (end->status == 0) return std::move(end->output);
-  const std::string output_note = end->errors.empty() ? "" : " printed \"" + end->errors + "\" and";
+  if (!result) return result.error();
+  if (result->status == 0) return std::move(result->output);
+  const std::string output_note =
+      result->errors.empty() ? "" : " printed \"" + result->errors + "\" and";
   return Error{Code::unavailable, what + output_note + " failed"};
 }
 

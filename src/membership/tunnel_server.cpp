@@ -23,7 +23,7 @@ constexpr Duration kMinProbeInterval = 1s;
 constexpr Duration kMaxProbeInterval = 10s;
 const std::string kLoopbackPrefix = "127.0.0.1:";
 
-std::string address_of(api::corev1::Node node) {
+std::string internal_ip_of(api::corev1::Node node) {
   for (const auto a : node.status().addresses()) {
     if (a.type() == "InternalIP") return a.address();
   }
@@ -95,7 +95,7 @@ Task<bool> TunnelServer::reachable(std::string name, std::string peer) {
   const auto item = registry_.get({api::find_resource("", "v1", "nodes"), "", name, ""});
   if (!item) co_return false;
   const api::Ptr<api::corev1::Node> node(registry::object_of(*item));
-  if (address_of(*node) != peer) co_return false;
+  if (internal_ip_of(*node) != peer) co_return false;
   const auto endpoint = node->status().daemon_endpoints().kubelet_endpoint();
   const std::int64_t port = endpoint.is_set() ? endpoint.port() : 10250;
   const auto connected = co_await TcpStream::connect(env_, peer, static_cast<std::uint16_t>(port),
@@ -219,7 +219,7 @@ Task<void> TunnelServer::accept_all(std::shared_ptr<Listener> listener) {
     }
     if (listener->expected > 0) --listener->expected;
     tasks_.spawn("tunnel connection",
-                 relay_stream(std::make_unique<Connection>(listener, std::move(socket))));
+                 assign_idle_connection(std::make_unique<Connection>(listener, std::move(socket))));
   }
 }
 
@@ -237,7 +237,7 @@ Task<void> TunnelServer::remove_when_unused(std::shared_ptr<Listener> listener) 
   listeners_.erase({listener->node, listener->target});
 }
 
-Task<void> TunnelServer::relay_stream(std::unique_ptr<Connection> connection) {
+Task<void> TunnelServer::assign_idle_connection(std::unique_ptr<Connection> connection) {
   const std::string node = connection->listener->node;
   if (!nodes_.contains(node)) co_return;
   const std::shared_ptr<TunneledNode> tunneled = nodes_[node];

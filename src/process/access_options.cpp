@@ -82,9 +82,10 @@ void add_auth_flags(cli::Flags& f, AccessOptions& o) {
         "kubeconfig of the authorization webhook, for --authorization-mode Webhook");
   f.add("authorization-webhook-version", &authorization.webhook_version, "VERSION",
         "SubjectAccessReview API version sent to the authorization webhook (default v1beta1)");
-  f.add("authorization-webhook-cache-authorized-ttl", &o.access_webhook_authorized_ttl, "DURATION",
+  f.add("authorization-webhook-cache-authorized-ttl", &o.authorization_webhook_authorized_ttl,
+        "DURATION",
         "how long to cache requests that the authorization webhook allowed (default 5m)");
-  f.add("authorization-webhook-cache-unauthorized-ttl", &o.access_webhook_unauthorized_ttl,
+  f.add("authorization-webhook-cache-unauthorized-ttl", &o.authorization_webhook_unauthorized_ttl,
         "DURATION",
         "how long to cache requests that the authorization webhook denied (default 30s)");
 }
@@ -158,10 +159,10 @@ Result<apiserver::AccessSettings> access_settings(const AccessOptions& o,
   SKIFF_TRY(out.authentication.jwt, oidc_entry(o));
   SKIFF_CHECK(read_duration_flag(o.token_webhook_ttl, "--authentication-token-webhook-cache-ttl",
                                  out.authentication.webhook_cache_ttl));
-  SKIFF_CHECK(read_duration_flag(o.access_webhook_authorized_ttl,
+  SKIFF_CHECK(read_duration_flag(o.authorization_webhook_authorized_ttl,
                                  "--authorization-webhook-cache-authorized-ttl",
                                  out.authorization.webhook_authorized_ttl));
-  SKIFF_CHECK(read_duration_flag(o.access_webhook_unauthorized_ttl,
+  SKIFF_CHECK(read_duration_flag(o.authorization_webhook_unauthorized_ttl,
                                  "--authorization-webhook-cache-unauthorized-ttl",
                                  out.authorization.webhook_unauthorized_ttl));
   const auto& modes = out.authorization.modes;

@@ -82,9 +82,10 @@ Result<void> normalize_public_addresses(ServerOptions& o) {
 }
 
 Result<void> check_pod_network(const ServerOptions& o) {
-  const std::string& kind = o.pod_network;
-  if (!kind.empty() && kind != "plain" && kind != "vxlan" && kind != "wireguard" && kind != "cni") {
-    return bad_request("--pod-network " + kind + ": expected plain, vxlan, wireguard or cni");
+  const std::string& backend = o.pod_network;
+  if (!backend.empty() && backend != "plain" && backend != "vxlan" && backend != "wireguard" &&
+      backend != "cni") {
+    return bad_request("--pod-network " + backend + ": expected plain, vxlan, wireguard or cni");
   }
   if (o.pod_network_mtu != 0 && (o.pod_network_mtu < 656 || o.pod_network_mtu > 65'000)) {
     return bad_request("--pod-network-mtu must be between 656 and 65000");
@@ -93,7 +94,7 @@ Result<void> check_pod_network(const ServerOptions& o) {
   if (!addresses.empty() && addresses != "internal" && addresses != "external") {
     return bad_request("--pod-network-addresses " + addresses + ": expected internal or external");
   }
-  if (kind == "cni" && (o.pod_network_mtu != 0 || !addresses.empty())) {
+  if (backend == "cni" && (o.pod_network_mtu != 0 || !addresses.empty())) {
     return bad_request(
         "--pod-network-mtu and --pod-network-addresses do not apply to --pod-network cni; "
         "configure the CNI plugin instead");

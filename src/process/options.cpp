@@ -285,7 +285,7 @@ std::string tenth_addresses(const std::string& service_cidr) {
 }
 
 // Validates --cluster-dns and translates k3s' component names.
-Result<void> apply_builtin_flags(ServerOptions& o) {
+Result<void> complete_addon_options(ServerOptions& o) {
   for (const std::string_view address : split_nonempty(o.nameservers, ",")) {
     const auto parsed = netlink::IpAddress::parse(address);
     if (!parsed) return annotate(parsed.error(), "--cluster-dns");
@@ -338,9 +338,9 @@ Result<void> complete_node_options(ServerOptions& o) {
   SKIFF_CHECK(normalize_runtime_endpoint(o));
   SKIFF_TRY(o.node_pod_security_level, parse_security_level(o.node_pod_security));
   for (const std::string& taint : o.node_taints) {
-    const bool effect = taint.ends_with(":NoSchedule") || taint.ends_with(":PreferNoSchedule") ||
-                        taint.ends_with(":NoExecute");
-    if (!effect) {
+    const bool has_effect = taint.ends_with(":NoSchedule") ||
+                            taint.ends_with(":PreferNoSchedule") || taint.ends_with(":NoExecute");
+    if (!has_effect) {
       return bad_request(
           "--node-taint " + taint +
           ": expected KEY=VALUE:EFFECT, with NoSchedule, PreferNoSchedule or NoExecute");
@@ -384,7 +384,7 @@ Result<void> complete_server_options(ServerOptions& o) {
                        ": expected a duration such as 15s");
   }
   o.autoscaler_interval = *period;
-  SKIFF_CHECK(apply_builtin_flags(o));
+  SKIFF_CHECK(complete_addon_options(o));
   return complete_node_options(o);
 }
 
@@ -399,7 +399,7 @@ Result<void> complete_agent_options(ServerOptions& o) {
   if (!o.servers.empty()) o.server = o.servers.front();
   o.agent = true;
   SKIFF_CHECK(complete_network_options(o));
-  SKIFF_CHECK(apply_builtin_flags(o));
+  SKIFF_CHECK(complete_addon_options(o));
   return complete_node_options(o);
 }
 

@@ -53,7 +53,7 @@ double boot_time() {
 
 double start_seconds() { return boot_time() + read_stat().start_seconds_after_boot; }
 
-double open_files() {
+double open_file_count() {
   std::error_code ec;
   const std::filesystem::directory_iterator all("/proc/self/fd", ec);
   return static_cast<double>(std::distance(begin(all), end(all)));
@@ -90,7 +90,7 @@ void publish_process_metrics(metrics::Registry& registry) {
     cpu->add(now.cpu_seconds - cpu->value());
     resident->set(now.resident_bytes);
     mapped->set(now.virtual_bytes);
-    files->set(open_files());
+    files->set(open_file_count());
   });
 }
 

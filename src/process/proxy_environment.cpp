@@ -66,8 +66,9 @@ std::vector<std::string> local_proxy_environment(const std::string& path, const 
       no_proxy += "," + value;
     } else if (name.starts_with("HTTP") && proxy && http::bypasses_proxy(proxy->url, "")) {
       const std::size_t at = value.rfind('@');
-      const std::string user = at == std::string::npos ? "http://" : value.substr(0, at + 1);
-      variables.push_back(name + "=" + user + loopback_host + ":" +
+      const std::string scheme_and_user =
+          at == std::string::npos ? "http://" : value.substr(0, at + 1);
+      variables.push_back(name + "=" + scheme_and_user + loopback_host + ":" +
                           std::to_string(proxy->url.port));
     } else if (name.starts_with("SSL_CERT_") && value.starts_with('/')) {
       variables.push_back(name + "=" + host_root + value);

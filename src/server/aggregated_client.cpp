@@ -75,12 +75,12 @@ AggregatedClient::AggregatedClient(registry::Registry& registry, http::Handler& 
       direct_(registry, user, std::move(options)),
       api_(api, user.name, user.groups) {}
 
-bool AggregatedClient::needs_api_server(const client::Ref& ref) const {
+bool AggregatedClient::is_aggregated(const client::Ref& ref) const {
   return !ref.group.empty() && !registry_.catalog().find(ref.group, ref.version, ref.resource);
 }
 
 Task<Result<client::List>> AggregatedClient::list(client::Ref ref, client::ListOptions options) {
-  if (!needs_api_server(ref)) co_return co_await direct_.list(std::move(ref), std::move(options));
+  if (!is_aggregated(ref)) co_return co_await direct_.list(std::move(ref), std::move(options));
   std::vector<std::pair<std::string, std::string>> query;
   if (options.limit > 0) query.emplace_back("limit", std::to_string(options.limit));
   if (!options.continue_token.empty()) query.emplace_back("continue", options.continue_token);
@@ -96,7 +96,7 @@ Task<Result<client::List>> AggregatedClient::list(client::Ref ref, client::ListO
 
 Task<Result<client::ObjectPtr>> AggregatedClient::remove(client::Ref ref,
                                                          client::DeleteOptions options) {
-  if (!needs_api_server(ref)) co_return co_await direct_.remove(std::move(ref), std::move(options));
+  if (!is_aggregated(ref)) co_return co_await direct_.remove(std::move(ref), std::move(options));
   SKIFF_CO_TRY(api::Value response, co_await api_.remove(unescaped_path(ref), body_of(options)));
   co_return api::Object::make(std::move(response));
 }
@@ -104,7 +104,7 @@ Task<Result<client::ObjectPtr>> AggregatedClient::remove(client::Ref ref,
 Task<std::vector<Result<client::ObjectPtr>>> AggregatedClient::batch(
     std::vector<client::Write> writes) {
   const bool all_direct = std::ranges::none_of(writes, [this](const client::Write& write) {
-    return write.type == client::Write::Type::remove && needs_api_server(write.ref);
+    return write.type == client::Write::Type::remove && is_aggregated(write.ref);
   });
   if (all_direct) co_return co_await direct_.batch(std::move(writes));
   std::vector<Result<client::ObjectPtr>> out;
@@ -122,14 +122,14 @@ Task<std::vector<Result<client::ObjectPtr>>> AggregatedClient::batch(
 }
 
 Task<Result<client::ObjectPtr>> AggregatedClient::get(client::Ref ref) {
-  if (!needs_api_server(ref)) co_return co_await direct_.get(std::move(ref));
+  if (!is_aggregated(ref)) co_return co_await direct_.get(std::move(ref));
   std::vector<std::pair<std::string, std::string>> no_query;
   SKIFF_CO_TRY(api::Value found, co_await api_.get(unescaped_path(ref), std::move(no_query)));
   co_return api::Object::make(std::move(found));
 }
 Task<Result<std::unique_ptr<client::WatchStream>>> AggregatedClient::watch(
     client::Ref ref, client::ListOptions options) {
-  if (!needs_api_server(ref)) co_return co_await direct_.watch(std::move(ref), std::move(options));
+  if (!is_aggregated(ref)) co_return co_await direct_.watch(std::move(ref), std::move(options));
   co_return std::unique_ptr<client::WatchStream>(std::make_unique<RemoteWatch>(
       api_, unescaped_path(ref), std::move(options.resource_version)));
 }
@@ -143,7 +143,7 @@ Task<Result<client::ObjectPtr>> AggregatedClient::create(client::Ref ref, api::V
 }
 Task<Result<client::ObjectPtr>> AggregatedClient::update(client::Ref ref, api::Value object,
                                                          client::WriteOptions options) {
-  if (!needs_api_server(ref)) {
+  if (!is_aggregated(ref)) {
     co_return co_await direct_.update(std::move(ref), std::move(object), std::move(options));
   }
   const std::string path = unescaped_path(ref.of(object));

@@ -28,7 +28,7 @@ class AggregatedClient final : public client::Client {
   Task<std::vector<Result<client::ObjectPtr>>> batch(std::vector<client::Write> writes) override;
 
  private:
-  bool needs_api_server(const client::Ref& ref) const;
+  bool is_aggregated(const client::Ref& ref) const;
 
   registry::Registry& registry_;
   registry::DirectClient direct_;

@@ -180,10 +180,10 @@ Task<ClusterApi::Response> ClusterApi::node_certificate(const http::Request* req
   leaf.subject = subject;
   leaf.client = true;
   leaf.lifetime = std::chrono::hours(1);
-  SKIFF_CO_TRY(std::string fresh,
+  SKIFF_CO_TRY(std::string renewed_pem,
                authority.sign(*env_.clock, *env_.random, old.public_key(), leaf));
   log::info("server", "renewing an expired node certificate", {{"node", name}});
-  co_return api::Value::object({{"certificate", std::move(fresh)}});
+  co_return api::Value::object({{"certificate", std::move(renewed_pem)}});
 }
 
 Task<ClusterApi::Response> ClusterApi::upgrade(bool finalize) {

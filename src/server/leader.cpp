@@ -58,7 +58,7 @@ Leader::Leader(Env env, registry::Registry& registry, http::Handler& api,
       cluster_dns_(options.cluster_dns()),
       run_controllers_(!options.disabled("controllers")),
       run_scheduler_(!options.disabled("scheduler")),
-      scheduler_(std::move(scheduler)),
+      scheduler_options_(std::move(scheduler)),
       feature_controllers_(std::move(feature_controllers)),
       fork_(options.fork),
       api_only_(options.api_only),
@@ -177,7 +177,7 @@ void Leader::start_components() {
   const auto make_scheduler = [this, scheduler_env] {
     const ComponentScope scope(scheduler_env);
     components_->scheduler = std::make_unique<scheduler::Scheduler>(
-        scheduler_env, components_->scheduler_client, components_->informers, scheduler_);
+        scheduler_env, components_->scheduler_client, components_->informers, scheduler_options_);
     return Result<void>();
   };
   if (run_scheduler_) make_scheduler().value();

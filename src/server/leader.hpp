@@ -51,7 +51,7 @@ class Leader {
   std::string cluster_dns_;
   bool run_controllers_;
   bool run_scheduler_;
-  scheduler::Options scheduler_;
+  scheduler::Options scheduler_options_;
   Feature::Controllers feature_controllers_;
   bool fork_;
   bool api_only_;

@@ -10,8 +10,8 @@ class NetworkWarnings final : public registry::AdmissionPlugin {
   explicit NetworkWarnings(const process::ServerOptions& options)
       : serves_dns_(!options.api_only && !options.disabled("dns")) {}
 
-  bool handles(const api::Resource& kind) const override {
-    return serves_dns_ && kind.is("", "configmaps");
+  bool handles(const api::Resource& resource) const override {
+    return serves_dns_ && resource.is("", "configmaps");
   }
 
   Result<Verdict> validate(const registry::AdmissionRequest& request) override {

@@ -110,7 +110,7 @@ class Server {
     SKIFF_CO_CHECK(agent::check_cidrs_of_new_cluster(options_));
     choose_node_ip();
     process::exempt_cluster_from_proxy(options_);
-    SKIFF_CO_TRY(scheduler_,
+    SKIFF_CO_TRY(scheduler_options_,
                  process::load_scheduler_options(options_.scheduler_config, options_.features));
     for (const auto& feature : options_.features) {
       SKIFF_CO_CHECK(feature->add_controllers(options_, feature_controllers_));
@@ -285,7 +285,7 @@ class Server {
     api_options.tunnel_endpoint = [this](const std::string& node, const std::string& target) {
       return tunnels_->local_endpoint(node, target);
     };
-    api_options.kubelet_tls = node_client_tls(identity_);
+    api_options.kubelet_tls = kubelet_client_tls(identity_);
     api_options.own_node = options_.node_name;
     if (options_.binds_one_address()) api_options.own_node_address = options_.bind_address;
     if (!options_.token.empty() && options_.server.empty()) {
@@ -367,13 +367,13 @@ class Server {
     supervision_client_ = std::make_unique<registry::DirectClient>(
         *registry_, registry::master_user("skiff:supervisor"));
     supervision_.start(component_tasks_, *supervision_client_, false);
-    leader_ = std::make_unique<Leader>(env_, *registry_, *api_, options_, scheduler_,
+    leader_ = std::make_unique<Leader>(env_, *registry_, *api_, options_, scheduler_options_,
                                        feature_controllers_, identity_, membership_->election());
     leader_->start();
     const registry::DirectClient::Options own_node{.lists_without_quorum = true};
     node_client_ = std::make_unique<AggregatedClient>(
         *registry_, *api_, registry::node_user(options_.node_name), own_node);
-    worker_ = std::make_unique<agent::Worker>(env_, options_, addresses_, start_failover());
+    worker_ = std::make_unique<agent::Worker>(env_, options_, addresses_, start_node_client());
     SKIFF_CO_CHECK(co_await worker_->make(identity_));
     SKIFF_CO_CHECK(co_await worker_->start(component_tasks_));
     start_maintenance();
@@ -388,7 +388,7 @@ class Server {
   }
 
   // Returns the client for this server's own node.
-  client::Client& start_failover() {
+  client::Client& start_node_client() {
     if (!membership_->shared()) return *node_client_;
     failover_ = std::make_unique<FailoverClient>(env_, *node_client_, *registry_, *api_,
                                                  options_.own_url(), identity_);
@@ -441,7 +441,7 @@ class Server {
                    {{"component", component}, {"error", ok.error()}});
     };
     log_failure("API server", https_->set_tls(api_tls(fresh)));
-    api_->set_kubelet_tls(node_client_tls(fresh));
+    api_->set_kubelet_tls(kubelet_client_tls(fresh));
     log_failure("the kubeconfig", write_kubeconfigs());
     api_->set_front_proxy(membership::tls_identity(fresh.front_proxy));
     log_failure("connections to other servers", membership_->set_identity(fresh));
@@ -479,7 +479,7 @@ class Server {
 
   void start_shutdown_timer() {
     process::exit_if_stuck(&shutdown_timer_,
-                           [this] { return std::string(stopping_) + ": " + running_tasks(); });
+                           [this] { return std::string(shutdown_step_) + ": " + running_tasks(); });
   }
 
   Task<void> wait_for_signal() {
@@ -510,39 +510,39 @@ class Server {
   // Stops components in reverse start order, so that each stops before its dependencies.
   Task<void> stop() {
     if (api_) api_->set_ready(false);
-    stopping_ = "the kubelet";
+    shutdown_step_ = "the kubelet";
     if (worker_) co_await worker_->stop_kubelet();
-    stopping_ = "controllers and scheduler";
+    shutdown_step_ = "controllers and scheduler";
     if (leader_) co_await leader_->stop();
-    stopping_ = "etcd leader election";
+    shutdown_step_ = "etcd leader election";
     if (membership_) co_await membership_->leave_election();
-    stopping_ = "node components";
+    shutdown_step_ = "node components";
     co_await process::stop_all(&component_tasks_, &clock_);
-    stopping_ = "the container runtime";
+    shutdown_step_ = "the container runtime";
     if (worker_) co_await worker_->stop();
     worker_.reset();
     leader_.reset();
-    stopping_ = "leadership transfer";
+    shutdown_step_ = "leadership transfer";
     if (store_) co_await membership_->transfer_leadership();  // while peers are still connected
-    stopping_ = "open connections";
+    shutdown_step_ = "open connections";
     if (tunnels_) co_await tunnels_->stop();
     if (listening_) co_await https_->stop(2s);
     https_.reset();
-    stopping_ = "API server components";
+    shutdown_step_ = "API server components";
     co_await process::stop_all(&core_tasks_, &clock_);
     cluster_api_.reset();
     api_.reset();
     for (const auto& feature : options_.features) feature->stop_server();
     tunnels_.reset();
     registry_.reset();
-    stopping_ = "the store";
+    shutdown_step_ = "the store";
     if (store_) {
       const Result<void> closed = co_await store_->close();
       if (!closed)
         log::error("server", "failed to close the datastore", {{"error", closed.error()}});
     }
     store_.reset();
-    stopping_ = "connections to other servers";
+    shutdown_step_ = "connections to other servers";
     if (membership_) co_await membership_->stop();
   }
 
@@ -565,7 +565,7 @@ class Server {
   bool node_ip_detected_ = false;  // the node IP was autodetected
   bool address_lost_ = false;
   bool version_unsupported_ = false;
-  const char* stopping_ = "the startup";  // the part that stop() waits for
+  const char* shutdown_step_ = "the startup";  // the part that stop() waits for
   agent::WorkerAddresses addresses_;
   std::string service_ip_;
   membership::Identity identity_;
@@ -585,7 +585,7 @@ class Server {
   std::unique_ptr<AggregatedClient> node_client_;
   std::unique_ptr<FailoverClient> failover_;  // null unless the datastore is shared
   std::unique_ptr<registry::DirectClient> supervision_client_;
-  scheduler::Options scheduler_;
+  scheduler::Options scheduler_options_;
   Feature::Controllers feature_controllers_;
   std::unique_ptr<Leader> leader_;
   std::unique_ptr<agent::Worker> worker_;

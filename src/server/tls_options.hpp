@@ -12,7 +12,7 @@ inline http::TlsServerOptions api_tls(const membership::Identity& identity) {
   return tls;
 }
 
-inline http::TlsClientOptions node_client_tls(const membership::Identity& identity) {
+inline http::TlsClientOptions kubelet_client_tls(const membership::Identity& identity) {
   http::TlsClientOptions tls;
   tls.ca_pem = identity.ca_pem;
   tls.identity = membership::tls_identity(identity.kubelet_client);

@@ -60,7 +60,7 @@ class TunnelServer final : public http::Handler {
   Task<void> accept_all(std::shared_ptr<Listener> listener);
   Task<void> remove_when_unused(std::shared_ptr<Listener> listener);
   // Pairs `connection` with one that the node has opened.
-  Task<void> relay_stream(std::unique_ptr<Connection> connection);
+  Task<void> assign_idle_connection(std::unique_ptr<Connection> connection);
 
   Env env_;
   registry::Registry& registry_;

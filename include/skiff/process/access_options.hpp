@@ -32,8 +32,8 @@ struct AccessOptions {
   std::string oidc_groups_prefix;
   std::vector<std::string> oidc_required;  // CLAIM=VALUE
   std::string token_webhook_ttl;
-  std::string access_webhook_authorized_ttl;
-  std::string access_webhook_unauthorized_ttl;
+  std::string authorization_webhook_authorized_ttl;
+  std::string authorization_webhook_unauthorized_ttl;
 };
 
 // Builds the settings from the flags, with defaults relative to `data_dir`.

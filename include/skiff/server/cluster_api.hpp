@@ -1,6 +1,6 @@
 // skiff's cluster management endpoints below /skiff/v1/:
 //
-//   GET    ca                  the CA certificate, time and cluster CIDRs; unauthenticated
+//   GET    ca                  the CA certificate, time and cluster settings; unauthenticated
 //   POST   join                adds a server; requires a valid token (join.hpp)
 //   POST   node-certificate    {"certificate": PEM, "request": PEM}: renews an expired node
 //                              certificate; requires its private key
