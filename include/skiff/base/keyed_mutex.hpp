@@ -3,8 +3,8 @@
 
 #include <algorithm>
 #include <memory>
-#include <set>
 #include <string>
+#include <unordered_map>
 #include <vector>
 
 #include "skiff/base/task.hpp"
@@ -14,8 +14,10 @@ namespace skiff {
 class KeyedMutex {
   struct Unlock {
     void operator()(KeyedMutex* mutex) const noexcept {
-      for (const std::string& key : keys) mutex->held_.erase(key);
-      mutex->unlocked_.notify_all();
+      for (const std::string& key : keys) {
+        const auto entry = mutex->held_.extract(key);
+        if (entry && entry.mapped()) entry.mapped()->notify_all();
+      }
     }
     std::vector<std::string> keys;
   };
@@ -24,27 +26,34 @@ class KeyedMutex {
   // Holds its keys until it is destroyed or reset. The mutex must outlive it.
   using Lock = std::unique_ptr<KeyedMutex, Unlock>;
 
-  explicit KeyedMutex(Executor executor) : unlocked_(std::move(executor)) {}
+  explicit KeyedMutex(Executor executor) : executor_(std::move(executor)) {}
   KeyedMutex(const KeyedMutex&) = delete;
   KeyedMutex& operator=(const KeyedMutex&) = delete;
 
-  // Throws operation_aborted if the task is cancelled.
+  // Throws operation_aborted, holding no key, if the task is cancelled.
   [[nodiscard]] Task<Lock> lock(const std::string& key) { return lock_all({key}); }
-  // Takes all keys at once, so that callers with overlapping keys cannot deadlock.
+  // Takes the keys in sorted order, so that callers with overlapping keys cannot deadlock.
   [[nodiscard]] Task<Lock> lock_all(std::vector<std::string> keys) {
-    while (holds_any(keys)) co_await unlocked_.wait();
-    held_.insert(keys.begin(), keys.end());
-    Unlock unlock{std::move(keys)};
-    co_return Lock(this, std::move(unlock));
+    std::sort(keys.begin(), keys.end());
+    keys.erase(std::unique(keys.begin(), keys.end()), keys.end());
+    Lock taken(this);
+    taken.get_deleter().keys.reserve(keys.size());
+    for (std::string& key : keys) {
+      while (true) {
+        const auto [at, inserted] = held_.try_emplace(key);
+        if (inserted) break;
+        if (!at->second) at->second = std::make_shared<Signal>(executor_);
+        const std::shared_ptr<Signal> unlocked = at->second;  // Unlock erases the entry
+        co_await unlocked->wait();
+      }
+      taken.get_deleter().keys.push_back(std::move(key));
+    }
+    co_return taken;
   }
 
  private:
-  bool holds_any(const std::vector<std::string>& keys) const {
-    return std::ranges::any_of(keys, [this](const auto& key) { return held_.contains(key); });
-  }
-
-  std::set<std::string> held_;
-  Signal unlocked_;
+  Executor executor_;
+  std::unordered_map<std::string, std::shared_ptr<Signal>> held_;  // null until a task waits
 };
 
 }  // namespace skiff

@@ -190,7 +190,7 @@ Task<void> ensure_kubernetes_service(Core* core) {
     if (events->back().type != store::Event::Type::erase) continue;
     // The delete releases the address shortly after the event, so wait for that write to finish.
     std::vector<std::string> keys{events->back().item->key};
-    { const KeyLocks::Guard lock = co_await core->locks.lock(std::move(keys)); }
+    { const KeyedMutex::Lock lock = co_await core->locks.lock_all(std::move(keys)); }
     if (auto ok = co_await write_bootstrap(core); !ok) {
       log::warn("registry", "failed to restore the kubernetes Service", {{"error", ok.error()}});
     }

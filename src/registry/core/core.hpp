@@ -9,12 +9,12 @@
 
 #include "core/admission_chain.hpp"
 #include "core/event_expiry.hpp"
-#include "core/key_locks.hpp"
 #include "core/quota_usage.hpp"
 #include "core/read_barrier.hpp"
 #include "core/reservations.hpp"
 #include "core/service_allocator.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/base/keyed_mutex.hpp"
 #include "skiff/base/pacer.hpp"
 #include "skiff/registry/admission.hpp"
 #include "skiff/registry/admission_settings.hpp"
@@ -38,7 +38,7 @@ struct Core {
   store::Store& store;
   Catalog& catalog;
   Options options;
-  KeyLocks locks;
+  KeyedMutex locks;
   ServiceAllocator services;
   EventExpiry expiry;
   Authors authors;

@@ -46,7 +46,7 @@ struct Batch {
   // The local copy is known to have every write that was acknowledged before the batch began.
   bool current;
   std::vector<const AdmissionPlugin*> prepared;  // whose prepare() has been called
-  KeyLocks::Guard locks;  // of the current round; released after the jobs' reservations
+  KeyedMutex::Lock locks;  // of the current round; released after the jobs' reservations
   std::vector<PendingWrite> jobs;
 };
 using BatchPtr = std::shared_ptr<Batch>;

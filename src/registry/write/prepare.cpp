@@ -105,7 +105,7 @@ Result<void> check_no_version(const Plan& plan) {
 // Admits and validates the draft. Webhooks may write to the same object, so the locks are released
 // meanwhile; the commit detects concurrent changes.
 Task<Result<void>> prepare_with_admission(Core* core, Write* write, const WriteContext* context,
-                                          Plan* plan, KeyLocks::Guard* guard,
+                                          Plan* plan, KeyedMutex::Lock* guard,
                                           const std::vector<std::string>* keys) {
   plan->validation.with_hooks = true;
   SKIFF_CO_CHECK(co_await convert_replaced(core, write, plan));
@@ -115,18 +115,18 @@ Task<Result<void>> prepare_with_admission(Core* core, Write* write, const WriteC
   } else {
     SKIFF_CO_CHECK(draft(*core, *write, *context, *plan));
   }
-  *guard = {};
+  guard->reset();
   SKIFF_CO_CHECK(co_await run_mutating_admission(core, write, context, plan));
-  if (!keys->empty()) *guard = co_await core->locks.lock(*keys);
+  if (!keys->empty()) *guard = co_await core->locks.lock_all(*keys);
   if (large || plan->document.footprint() >= kLargeWriteBytes) {
     SKIFF_CO_CHECK(co_await offload_phases(Phase::finish, core, write, context, plan));
   } else {
     SKIFF_CO_CHECK(finish(*core, *write, *context, *plan));
   }
-  *guard = {};
+  guard->reset();
   SKIFF_CO_CHECK(co_await resume_validation(core, write, context, plan));
   SKIFF_CO_CHECK(check_no_version(*plan));
-  if (!keys->empty()) *guard = co_await core->locks.lock(*keys);
+  if (!keys->empty()) *guard = co_await core->locks.lock_all(*keys);
   co_return Result<void>();
 }
 

@@ -300,7 +300,7 @@ Duration end_round(Batch& batch) {
     job.commit_result.reset();
     job.plan = Plan();
   }
-  batch.locks = {};
+  batch.locks.reset();
   // The write that won may not be durable yet, which takes long on a slow disk.
   return attempts == 0 ? Duration::zero() : kConflictDelay * (1 + attempts / 8);
 }
@@ -313,7 +313,7 @@ Task<void> run_batch(BatchPtr batch) {
     if (!any_at(*batch, Stage::waiting)) co_return;
     if (needs_preparation(*batch)) co_await prepare_admission(batch.get());
     const std::vector<std::string> keys = select_round(*batch);
-    if (!keys.empty()) batch->locks = co_await core->locks.lock(keys);
+    if (!keys.empty()) batch->locks = co_await core->locks.lock_all(keys);
     for (PendingWrite& job : batch->jobs) {
       if (job.stage != Stage::selected) continue;
       Result<void> ready;
