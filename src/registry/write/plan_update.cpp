@@ -393,7 +393,8 @@ Result<void> patch_json(Value& doc, const Value& patch) {
 
 // A JSON patch may assume that built-in objects have a status, although an empty one is not stored.
 Result<void> patch_with_status(const api::Resource& served, Value& doc, const Value& patch) {
-  const bool lacks = !served.custom && served.subresource("status") && !doc.has("status");
+  const bool lacks = !served.custom && served.subresource("status") &&
+                     !api::commonv1::Object(doc).status().is_set();
   if (lacks) api::edit<api::commonv1::Object>(doc).status();
   SKIFF_CHECK(patch_json(doc, patch));
   if (lacks && doc.is_object() && api::commonv1::Object(doc).status().json().empty())
