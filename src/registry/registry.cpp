@@ -203,10 +203,10 @@ Task<Result<Written>> Registry::remove(Target target, DeleteOptions options, Wri
   return write_one(state_->core.get(), std::move(write), std::move(context));
 }
 
-Task<Result<Listing>> Registry::remove_collection(Target target, ListOptions selectors,
+Task<Result<Listing>> Registry::remove_collection(Target target, ListOptions list_options,
                                                   DeleteOptions options, WriteContext context) {
   context.dry_run = context.dry_run || options.dry_run;
-  return remove_matching(state_->core.get(), std::move(target), std::move(selectors),
+  return remove_matching(state_->core.get(), std::move(target), std::move(list_options),
                          std::move(options), std::move(context));
 }
 

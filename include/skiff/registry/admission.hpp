@@ -22,7 +22,7 @@ class Reservations;
 struct AdmissionRequest {
   Operation operation = Operation::update;
   const Target* target = nullptr;           // as requested; a new object's name is in `object`
-  const api::Resource* resource = nullptr;  // the kind of `object` and `old`
+  const api::Resource* resource = nullptr;  // the resource of `object` and `old`
   const WriteContext* context = nullptr;
   Value* object = nullptr;                        // the new object; null on remove
   const Value* old = nullptr;                     // the existing object; null on create

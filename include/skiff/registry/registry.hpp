@@ -246,7 +246,7 @@ class Registry {
                               WriteContext context);
   Task<Result<Written>> remove(Target target, DeleteOptions options, WriteContext context);
   // Deletes the objects that match the selectors and returns them.
-  Task<Result<Listing>> remove_collection(Target target, ListOptions selectors,
+  Task<Result<Listing>> remove_collection(Target target, ListOptions list_options,
                                           DeleteOptions options, WriteContext context);
 
   // A batch of writes is committed together, each with its own result. Writes to the same object

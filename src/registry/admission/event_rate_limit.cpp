@@ -65,8 +65,7 @@ bool EventRateLimiter::Buckets::take(const std::string& key, TimePoint now) {
 }
 
 Result<void> EventRateLimiter::admit(const AdmissionRequest& request, TimePoint now) {
-  const api::Resource& kind = *request.resource;
-  const bool event = request.object && kind.is("", "events");
+  const bool event = request.object && request.resource->is("", "events");
   if (limits_.empty() || !event || request.context->dry_run) return {};
   std::string exceeded;
   for (Buckets& buckets : limits_) {

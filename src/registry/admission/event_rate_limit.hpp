@@ -18,7 +18,7 @@ class EventRateLimiter {
   EventRateLimiter() = default;
   explicit EventRateLimiter(const std::vector<EventLimit>& limits);
 
-  // Takes a token from every limit. Fails with too_many_requests, naming the exhausted one.
+  // Takes a token from every limit. Fails with too_many_requests, naming the exhausted ones.
   Result<void> admit(const AdmissionRequest& request, TimePoint now);
 
  private:

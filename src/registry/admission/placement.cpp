@@ -32,7 +32,7 @@ Error forbid_pod(const Call& call, const Value& pod, std::string_view reason) {
 }
 
 // Parses `a=b,c=d`. Other selector operators are not supported here.
-Result<Labels> labels_of(const std::string& text) {
+Result<Labels> parse_labels(const std::string& text) {
   SKIFF_TRY(const api::LabelSelector selector, api::LabelSelector::parse(text));
   Labels out;
   for (const auto& r : selector.requirements()) {
@@ -131,8 +131,8 @@ Result<void> apply_node_selector(const Call& call, Value& pod) {
   const std::string text = annotations.has(kNodeSelector)
                                ? annotations[kNodeSelector].as_string()
                                : configured_selector(call, kDefaultSelector);
-  SKIFF_TRY(const Labels wanted, labels_of(text));
-  SKIFF_TRY(const Labels allowed, labels_of(configured_selector(call, call.target.ns)));
+  SKIFF_TRY(const Labels wanted, parse_labels(text));
+  SKIFF_TRY(const Labels allowed, parse_labels(configured_selector(call, call.target.ns)));
   for (const auto& [name, value] : wanted) {
     const auto own = corev1::Pod(pod).spec().node_selector();
     if (own.contains(name) && own[name] != value) {
@@ -192,20 +192,20 @@ Result<void> check_tolerations(const Call& call, const Value& pod) {
 // Nodes with an extended resource can be tainted with its name, to reserve them for pods that
 // request it.
 void tolerate_extended_resources(Value& pod) {
-  std::set<std::string> devices;
+  std::set<std::string> extended_resources;
   const auto spec = corev1::Pod(pod).spec();
   for (const auto list : {spec.containers(), spec.init_containers()}) {
     for (const auto c : list) {
       for (const api::Member& m : c.resources().requests().members()) {
-        if (is_extended(m.name)) devices.emplace(m.name);
+        if (is_extended(m.name)) extended_resources.emplace(m.name);
       }
     }
   }
   for (const auto given : spec.tolerations()) {
-    if (given.json() == no_schedule_toleration(given.key())) devices.erase(given.key());
+    if (given.json() == no_schedule_toleration(given.key())) extended_resources.erase(given.key());
   }
-  for (const std::string& device : devices) {
-    const Value toleration = no_schedule_toleration(device);
+  for (const std::string& name : extended_resources) {
+    const Value toleration = no_schedule_toleration(name);
     api::edit<corev1::Pod>(pod).spec().tolerations().add(corev1::Toleration(toleration));
   }
 }

@@ -19,7 +19,7 @@ struct Steps {
   Result<void> (*validate)(Call& call, const AdmissionRequest& request);
 };
 
-bool any_kind(const api::Resource&) { return true; }
+bool any_resource(const api::Resource&) { return true; }
 bool is_pods(const api::Resource& r) { return r.is("", "pods"); }
 bool is_nodes(const api::Resource& r) { return r.is("", "nodes"); }
 bool is_services(const api::Resource& r) { return r.is("", "services"); }
@@ -105,19 +105,19 @@ Result<void> charge_quota(Call& call, const AdmissionRequest& request) {
 }
 
 constexpr Steps kSteps[] = {
-    {Plugin::namespace_lifecycle, any_kind, check_namespace_of_new<require_active_namespace>,
+    {Plugin::namespace_lifecycle, any_resource, check_namespace_of_new<require_active_namespace>,
      recheck_namespace<require_active_namespace>},
-    {Plugin::namespace_exists, any_kind, check_namespace_of_new<require_namespace>,
+    {Plugin::namespace_exists, any_resource, check_namespace_of_new<require_namespace>,
      recheck_namespace<require_namespace>},
     {Plugin::limit_pod_hard_anti_affinity_topology, is_pods, limit_anti_affinity, nullptr},
     {Plugin::limit_ranger, has_limit_ranges, apply_limit_ranges, check_resized_limits},
     {Plugin::service_account, is_pods, on_create<apply_service_account>, validate_secrets},
     {Plugin::taint_nodes_by_condition, is_nodes, on_create<taint_unready_node>, nullptr},
     {Plugin::always_pull_images, is_pods, set_pull_policies, validate_pull_policies},
-    {Plugin::pod_security, any_kind, nullptr, check_pod_security},
+    {Plugin::pod_security, any_resource, nullptr, check_pod_security},
     {Plugin::pod_node_selector, is_pods, on_create<apply_node_selector>, validate_node_selector},
     {Plugin::priority, has_priority, apply_priority, nullptr},
-    {Plugin::default_toleration_seconds, is_pods, on_every_write<default_tolerations>, nullptr},
+    {Plugin::default_toleration_seconds, is_pods, on_every_write<add_default_tolerations>, nullptr},
     {Plugin::pod_toleration_restriction, is_pods, restrict_tolerations, validate_tolerations},
     {Plugin::extended_resource_toleration, is_pods, on_every_write<tolerate_extended_resources>,
      nullptr},
@@ -128,8 +128,8 @@ constexpr Steps kSteps[] = {
     {Plugin::default_ingress_class, is_ingresses, on_create<default_ingress_class>, nullptr},
     {Plugin::deny_service_external_ips, is_services, nullptr, check_external_ips},
     {Plugin::pod_resize_validator, is_pods, nullptr, check_pod_resize},
-    {Plugin::resource_quota, any_kind, nullptr, charge_quota},
-    {Plugin::always_deny, any_kind, nullptr, deny_all},
+    {Plugin::resource_quota, any_resource, nullptr, charge_quota},
+    {Plugin::always_deny, any_resource, nullptr, deny_all},
 };
 
 class StepsPlugin final : public AdmissionPlugin {

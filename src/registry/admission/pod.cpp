@@ -15,7 +15,7 @@ namespace corev1 = api::corev1;
 
 using api::schedulingv1::PriorityClass;
 using pods::kTokenPath;
-using pods::kTokenVolume;
+using pods::kTokenVolumePrefix;
 using pods::mounts_token;
 
 constexpr std::string_view kRootCertificates = "kube-root-ca.crt";
@@ -53,12 +53,12 @@ void mount_token(Call& call, Value& pod) {
   if (!needed) return;
   std::string name;
   for (const auto v : view.volumes()) {
-    if (v.name().starts_with(kTokenVolume) && v.has_projected()) {
+    if (v.name().starts_with(kTokenVolumePrefix) && v.has_projected()) {
       name = v.name();
     }
   }
   if (name.empty()) {
-    name = std::string(kTokenVolume) + call.core.env.random->name_suffix(5);
+    name = std::string(kTokenVolumePrefix) + call.core.env.random->name_suffix(5);
     add_token_volume(spec, name);
   }
   for (const auto containers : {spec.init_containers(), spec.containers()}) {
@@ -158,7 +158,7 @@ Result<void> resolve_priority(Call& call, Value& pod) {
   return {};
 }
 
-void default_tolerations(Value& pod) {
+void add_default_tolerations(Value& pod) {
   const auto spec = api::edit<corev1::Pod>(pod).spec();
   for (const std::string_view key :
        {"node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"}) {

@@ -124,10 +124,10 @@ Result<void> check_namespace(const Call& call, const AdmissionRequest& request) 
                                    old_errors.causes().begin(), old_errors.causes().end(), same)) {
     if (!errors.empty()) return errors.to_error("", "Namespace", name);
   }
-  const bool relaxed =
+  const bool not_stricter =
       policies.enforce.minor == old.enforce.minor && policies.enforce.level <= old.enforce.level;
-  const bool enforcement_changed = request.old && !(policies.enforce == old.enforce) && !relaxed;
-  if (enforcement_changed && policies.enforce.level != Level::privileged) {
+  const bool may_be_stricter = request.old && !(policies.enforce == old.enforce) && !not_stricter;
+  if (may_be_stricter && policies.enforce.level != Level::privileged) {
     warn_about_pods(call, name, policies.enforce);
   }
   return {};

@@ -14,7 +14,7 @@ Result<void> default_ingress_class(Call& call, Value& doc);
 Result<void> apply_service_account(Call& call, Value& pod);
 Result<void> resolve_priority(Call& call, Value& pod);
 Result<void> apply_runtime_class(Call& call, Value& pod);
-void default_tolerations(Value& pod);
+void add_default_tolerations(Value& pod);
 // Placement constraints from the pod's namespace and requests.
 Result<void> limit_anti_affinity(Call& call, Value& pod, const Value* old);
 Result<void> apply_node_selector(const Call& call, Value& pod);
@@ -27,7 +27,7 @@ void copy_topology(const Core& core, std::string_view node, Value& doc);
 void force_pull_policy_always(Value& pod, const Value* old);
 Result<void> check_pull_policies(const Call& call, const Value& pod, const Value* old);
 // Rejects Secrets that the pod's ServiceAccount does not list. For a running pod, checks only its
-// new containers.
+// ephemeral containers.
 Result<void> check_mountable_secrets(const Call& call, const Value& pod, bool only_ephemeral);
 Result<void> check_resized_limits(Call& call, const AdmissionRequest& request);
 Result<void> check_pod_resize(Call& call, const AdmissionRequest& request);

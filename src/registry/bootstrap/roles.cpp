@@ -138,9 +138,9 @@ void read_roles(std::string_view table, Roles& roles) {
     if (line.empty()) continue;
     if (!indented) {
       const std::size_t in = line.find(kIn);
-      const bool local = in != std::string_view::npos;
-      role =
-          &find_or_add_role(roles, line.substr(0, in), local ? line.substr(in + kIn.size()) : "");
+      const bool namespaced = in != std::string_view::npos;
+      role = &find_or_add_role(roles, line.substr(0, in),
+                               namespaced ? line.substr(in + kIn.size()) : "");
       continue;
     }
     rule += line;

@@ -13,7 +13,7 @@ inline bool is_for_binding(const AdmissionRequest& request) {
 struct ValidationProgress {
   std::uint16_t next = 0;   // index of the plugin
   bool with_hooks = false;  // dynamic admission takes part
-  bool only_hooks = false;  // nothing will be stored, so validate() is not called
+  bool only_hooks = false;  // skips validate(): a no-op, a bootstrap write or a connection
   bool suspended = false;   // plugin `next` needs validate_async()
 };
 

@@ -38,7 +38,7 @@ struct Core {
   store::Store& store;
   Catalog& catalog;
   Options options;
-  KeyedMutex locks;
+  KeyedMutex locks;  // by store key, so that a write is computed from the version it replaces
   ServiceAllocator services;
   EventExpiry expiry;
   Authors authors;

@@ -60,26 +60,26 @@ void QuotaUsage::Account::release(std::string_view key) {
   reserved.erase(at);
 }
 
-QuotaUsage::KindUsage& QuotaUsage::usage_of(const Core& core, const std::string& ns,
-                                            const api::Resource& resource,
-                                            const std::vector<ItemPtr>& quotas) {
+QuotaUsage::ResourceUsage& QuotaUsage::usage_of(const Core& core, const std::string& ns,
+                                                const api::Resource& resource,
+                                                const std::vector<ItemPtr>& quotas) {
   const std::string prefix = keys::of(resource, ns, "");
-  if (!kind_usages_.contains(prefix)) {
+  if (!usages_.contains(prefix)) {
     // Forget the namespaces that no longer have quotas.
-    std::erase_if(kind_usages_, [&](const auto& entry) {
+    std::erase_if(usages_, [&](const auto& entry) {
       return core.all("", "resourcequotas", keys::namespace_of(entry.first)).empty();
     });
-    kind_usages_[prefix].kind = {std::string(resource.group), std::string(resource.plural)};
-    kind_usages_[prefix].range = store::Range::prefix(prefix);
+    usages_[prefix].group_resource = {std::string(resource.group), std::string(resource.plural)};
+    usages_[prefix].range = store::Range::prefix(prefix);
   }
-  KindUsage& usage = kind_usages_[prefix];
+  ResourceUsage& usage = usages_[prefix];
   apply_changes(usage);
   update_accounts(usage, quotas);
   return usage;
 }
 
 // Counts every object of the kind, for one account or for all.
-void QuotaUsage::recount(KindUsage& usage, Account* only) {
+void QuotaUsage::recount(ResourceUsage& usage, Account* only) {
   const auto objects = store_.range(usage.range);
   if (!objects) return;
   if (!usage.watch || only == nullptr) {
@@ -94,15 +94,15 @@ void QuotaUsage::recount(KindUsage& usage, Account* only) {
   for (auto& [name, account] : usage.accounts) {
     if (only != nullptr && only != &account) continue;
     account.tally = api::QuotaTally(account.tally.spec());
-    if (!account.tally.kinds().contains(usage.kind)) continue;
+    if (!account.tally.kinds().contains(usage.group_resource)) continue;
     for (const ItemPtr& item : objects->items) {
-      account.tally.change(usage.kind, nullptr, &object_of(item)->root());
+      account.tally.change(usage.group_resource, nullptr, &object_of(item)->root());
     }
   }
 }
 
 // Applies the changes committed since the last call.
-void QuotaUsage::apply_changes(KindUsage& usage) {
+void QuotaUsage::apply_changes(ResourceUsage& usage) {
   if (!usage.watch) return;
   const auto events = usage.watch->poll();
   if (!events) {
@@ -114,14 +114,14 @@ void QuotaUsage::apply_changes(KindUsage& usage) {
     const bool erased = event.type == store::Event::Type::erase;
     const ObjectPtr after = erased ? nullptr : object_of(event.item);
     for (auto& [name, account] : usage.accounts) {
-      account.tally.change(usage.kind, before ? &before->root() : nullptr,
+      account.tally.change(usage.group_resource, before ? &before->root() : nullptr,
                            after ? &after->root() : nullptr);
       account.release(event.item->key);
     }
   }
 }
 
-void QuotaUsage::update_accounts(KindUsage& usage, const std::vector<ItemPtr>& quotas) {
+void QuotaUsage::update_accounts(ResourceUsage& usage, const std::vector<ItemPtr>& quotas) {
   std::set<std::string_view> names;
   for (const ItemPtr& item : quotas) {
     const std::string_view name = *names.insert(keys::name_of(item->key)).first;
@@ -132,7 +132,7 @@ void QuotaUsage::update_accounts(KindUsage& usage, const std::vector<ItemPtr>& q
     if (at == usage.accounts.end()) at = usage.accounts.try_emplace(std::string(name)).first;
     Account& account = at->second;
     account.tally = api::QuotaTally(spec);
-    if (account.tally.kinds().contains(usage.kind)) recount(usage, &account);
+    if (account.tally.kinds().contains(usage.group_resource)) recount(usage, &account);
   }
   if (names.size() == usage.accounts.size()) return;
   std::erase_if(usage.accounts, [&](const auto& entry) { return !names.contains(entry.first); });
@@ -213,7 +213,7 @@ ResourceList QuotaUsage::ExtendedUsage::apply(const std::string& quota,
 Result<QuotaCharges> QuotaUsage::evaluate(const Core& core, const QuotaRequest& request,
                                           const std::vector<ItemPtr>& quotas,
                                           const QuotaCharges* in_flight) {
-  KindUsage& usage = usage_of(core, request.ns, request.resource, quotas);
+  ResourceUsage& usage = usage_of(core, request.ns, request.resource, quotas);
   const ExtendedUsage extended = extended_usage(core, request, quotas);
   QuotaCharges charges;
   for (auto& [name, account] : usage.accounts) {
@@ -221,7 +221,8 @@ Result<QuotaCharges> QuotaUsage::evaluate(const Core& core, const QuotaRequest& 
     if (request.resource.is("", "pods") && request.old == nullptr) {
       SKIFF_CHECK(check_specified(request, name, account.tally));
     }
-    ResourceList requested = account.tally.increase(usage.kind, request.old, &request.doc);
+    ResourceList requested =
+        account.tally.increase(usage.group_resource, request.old, &request.doc);
     ResourceList used = extended.apply(name, requested);
     if (requested.empty()) continue;
     if (in_flight == nullptr) {
@@ -251,7 +252,7 @@ Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
   const bool deletes_quota = request.object == nullptr && resource.is("", "resourcequotas");
   if (deletes_quota && call.core.all("", "resourcequotas", call.target.ns).size() == 1) {
     // Nothing would read these entries again, and their watches would keep old objects in memory.
-    std::erase_if(kind_usages_, [&](const auto& entry) {
+    std::erase_if(usages_, [&](const auto& entry) {
       return keys::namespace_of(entry.first) == call.target.ns;
     });
   }
@@ -269,13 +270,13 @@ Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
   if (charges.empty()) return {};
   const std::string prefix = keys::of(resource, ns, "");
   const std::string key = prefix + api::object_meta(write.doc).name();
-  KindUsage& usage = kind_usages_.at(prefix);
+  ResourceUsage& usage = usages_.at(prefix);
   for (const auto& [name, requested] : charges) usage.accounts.at(name).reserve(key, requested);
   call.reservations.charge(std::move(charges));
   // A write that happened is among the changes of the next apply_changes().
   const auto release = [this, prefix, key] {
-    const auto at = kind_usages_.find(prefix);
-    if (at == kind_usages_.end()) return;
+    const auto at = usages_.find(prefix);
+    if (at == usages_.end()) return;
     for (auto& [name, account] : at->second.accounts) account.release(key);
   };
   call.reservations.on_commit(release);

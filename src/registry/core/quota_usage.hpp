@@ -53,27 +53,27 @@ class QuotaUsage {
     void release(std::string_view key);
   };
   // One kind of one namespace.
-  struct KindUsage {
-    api::GroupResource kind;
+  struct ResourceUsage {
+    api::GroupResource group_resource;
     store::Range range;
     std::unique_ptr<store::Watch> watch;                   // null while no quota covers this kind
     std::map<std::string, Account, std::less<>> accounts;  // by the quota's name
   };
 
   // Returns the usage, brought up to date with the store and with `quotas`.
-  KindUsage& usage_of(const Core& core, const std::string& ns, const api::Resource& resource,
-                      const std::vector<store::ItemPtr>& quotas);
-  void update_accounts(KindUsage& usage, const std::vector<store::ItemPtr>& quotas);
+  ResourceUsage& usage_of(const Core& core, const std::string& ns, const api::Resource& resource,
+                          const std::vector<store::ItemPtr>& quotas);
+  void update_accounts(ResourceUsage& usage, const std::vector<store::ItemPtr>& quotas);
   // Extended resources are shared by pods and ResourceClaims.
   struct ExtendedUsage {
-    const KindUsage* other =
+    const ResourceUsage* other =
         nullptr;  // of the kind that is not written; null if no quota is concerned
-    const KindUsage* pods = nullptr;
+    const ResourceUsage* pods = nullptr;
     api::ResourceList claimed;  // by the namespace's claims
     api::ResourceList added;    // by the claim that is written
 
     // Adds to `requested` what the write takes of this quota, and returns the committed usage that
-    // the KindUsage of the written kind does not count.
+    // the ResourceUsage of the written kind does not count.
     api::ResourceList apply(const std::string& quota, api::ResourceList& requested) const;
   };
   ExtendedUsage extended_usage(const Core& core, const QuotaRequest& request,
@@ -83,14 +83,14 @@ class QuotaUsage {
   Result<QuotaCharges> evaluate(const Core& core, const QuotaRequest& request,
                                 const std::vector<store::ItemPtr>& quotas,
                                 const QuotaCharges* in_flight);
-  void apply_changes(KindUsage& usage);
-  void recount(KindUsage& usage, Account* only);
+  void apply_changes(ResourceUsage& usage);
+  void recount(ResourceUsage& usage, Account* only);
   static Result<void> check(const QuotaRequest& request, const std::string& quota,
                             const Account& account, const api::ResourceList& requested,
                             api::ResourceList used);
 
   store::Store& store_;
-  std::map<std::string, KindUsage, std::less<>> kind_usages_;  // by the prefix of their keys
+  std::map<std::string, ResourceUsage, std::less<>> usages_;  // by the prefix of their keys
 };
 
 }  // namespace skiff::registry

@@ -56,7 +56,7 @@ class ServiceAllocator {
     std::unordered_set<std::uint64_t> used;
     IpFamily family = IpFamily::v4;
   };
-  Pool* pool(IpFamily family);  // the first
+  Pool* pool(IpFamily family);  // the first of that family, or null
   // Ranges may overlap, so this updates every range that contains the address.
   void set_used(std::string_view address, bool taken);
   static Result<std::uint64_t> usable_offset(const Pool& pool, std::string_view address);

@@ -1,7 +1,7 @@
 #include "read/custom_versions.hpp"
 
 #include "core/errors.hpp"
-#include "read/current_kind.hpp"
+#include "read/current_resource.hpp"
 #include "read/read.hpp"
 #include "read/selection.hpp"
 #include "skiff/api/crd.hpp"
@@ -64,7 +64,7 @@ class ConvertingWatcher final : public Watcher {
   }
 
   Core& core_;
-  CurrentKind served_;
+  CurrentResource served_;
   Selection selection_;
   std::unique_ptr<Watcher> events_;
   std::set<std::string> unmatched_;
@@ -114,9 +114,9 @@ Result<std::unique_ptr<Watcher>> watch_converted(Core& core, const Target& targe
                                                  const ListOptions& options) {
   SKIFF_TRY(Selection selection,
             Selection::make(*target.resource, options.label_selector, options.field_selector));
-  ListOptions all = options;
-  all.field_selector.clear();
-  SKIFF_TRY(std::unique_ptr<Watcher> events, start_watch(core, target, all));
+  ListOptions without_field_selector = options;
+  without_field_selector.field_selector.clear();
+  SKIFF_TRY(std::unique_ptr<Watcher> events, start_watch(core, target, without_field_selector));
   return std::unique_ptr<Watcher>(std::make_unique<ConvertingWatcher>(
       core, target.resource, std::move(selection), std::move(events)));
 }

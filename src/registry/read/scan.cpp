@@ -12,9 +12,9 @@ std::size_t skip_string(std::string_view json, std::size_t at) {
         static_cast<const char*>(std::memchr(json.data() + i, '"', json.size() - i));
     if (!quote) return json.size();
     const std::size_t end = static_cast<std::size_t>(quote - json.data());
-    std::size_t slashes = 0;
-    while (json[end - 1 - slashes] == '\\') ++slashes;  // stops at the opening quote
-    if (slashes % 2 == 0) return end + 1;
+    std::size_t backslashes = 0;
+    while (json[end - 1 - backslashes] == '\\') ++backslashes;  // stops at the opening quote
+    if (backslashes % 2 == 0) return end + 1;
     i = end + 1;
   }
   return json.size();

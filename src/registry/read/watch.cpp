@@ -1,6 +1,6 @@
 // Filters the store's range watches into per-client API watches.
 #include "core/errors.hpp"
-#include "read/current_kind.hpp"
+#include "read/current_resource.hpp"
 #include "read/read.hpp"
 #include "read/selection.hpp"
 #include "skiff/api/codec.hpp"
@@ -32,7 +32,7 @@ using Type = WatchEvent::Type;
 
 class SelectingWatcher final : public Watcher {
  public:
-  SelectingWatcher(Pacer& pacer, CurrentKind served, Selection selection,
+  SelectingWatcher(Pacer& pacer, CurrentResource served, Selection selection,
                    std::unique_ptr<store::Watch> events, std::vector<ItemPtr> initial,
                    Revision known, bool bookmarks, bool initial_bookmark)
       : pacer_(pacer),
@@ -140,7 +140,7 @@ class SelectingWatcher final : public Watcher {
   }
 
   Pacer& pacer_;
-  CurrentKind served_;
+  CurrentResource served_;
   Selection selection_;
   std::unique_ptr<store::Watch> events_;
   std::vector<ItemPtr> initial_;
@@ -219,7 +219,7 @@ Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
   }
   const bool initial_bookmark = options.send_initial_events.value_or(false) && options.bookmarks;
   return std::unique_ptr<Watcher>(std::make_unique<SelectingWatcher>(
-      core.pacer, CurrentKind(core.catalog, target.resource), std::move(selection),
+      core.pacer, CurrentResource(core.catalog, target.resource), std::move(selection),
       std::move(*events), std::move(initial), known, options.bookmarks, initial_bookmark));
 }
 

@@ -29,7 +29,7 @@ void rename(Value& object, std::string_view from, std::string_view to) {
 }
 
 // core/v1 name, events.k8s.io/v1 name.
-constexpr std::pair<std::string_view, std::string_view> kEventNames[] = {
+constexpr std::pair<std::string_view, std::string_view> kEventFieldNames[] = {
     {"involvedObject", "regarding"},
     {"message", "note"},
     {"source", "deprecatedSource"},
@@ -275,7 +275,7 @@ void to_stored(const api::Resource& served, Value& doc) {
   } else if (served.is("", "events") || served.is("events.k8s.io", "events")) {
     // Which of the two is stored decides the direction.
     const bool core = keys::stored(served).group.empty();
-    for (const auto& [in_core, in_events] : kEventNames) {
+    for (const auto& [in_core, in_events] : kEventFieldNames) {
       core ? rename(doc, in_events, in_core) : rename(doc, in_core, in_events);
     }
   } else if (served.is("autoscaling", "horizontalpodautoscalers")) {
@@ -291,7 +291,7 @@ void to_served(const api::Resource& served, Value& doc) {
     prune(served, doc);
   } else if (served.is("", "events") || served.is("events.k8s.io", "events")) {
     const bool core = served.group.empty();
-    for (const auto& [in_core, in_events] : kEventNames) {
+    for (const auto& [in_core, in_events] : kEventFieldNames) {
       core ? rename(doc, in_events, in_core) : rename(doc, in_core, in_events);
     }
   } else if (served.is("autoscaling", "horizontalpodautoscalers")) {

@@ -128,7 +128,7 @@ void complete_pod_resources(api::Editor<Pod> pod) {
 void keep_token(api::Editor<corev1::PodSpec> spec, corev1::PodSpec old) {
   std::string name;
   for (const auto v : old.volumes()) {
-    if (!v.name().starts_with(kTokenVolume)) continue;
+    if (!v.name().starts_with(kTokenVolumePrefix)) continue;
     const auto existing = spec.view().volumes().json().items();
     if (std::find(existing.begin(), existing.end(), v.json()) != existing.end()) return;
     name = v.name();

@@ -54,17 +54,17 @@ struct ServiceWrite {
 };
 
 // Keeps clusterIP and clusterIPs[0] consistent on an update.
-void normalize_cluster_ips(const ServiceWrite& d, Spec old) {
-  const std::string ip = d.spec.cluster_ip();
-  if (ip != old.cluster_ip() && d.spec.cluster_ips() == old.cluster_ips()) {
+void normalize_cluster_ips(const ServiceWrite& service, Spec old) {
+  const std::string ip = service.spec.cluster_ip();
+  if (ip != old.cluster_ip() && service.spec.cluster_ips() == old.cluster_ips()) {
     // The caller knows only the old field.
     if (ip.empty()) {
-      d.edit.clear_cluster_ips();
+      service.edit.clear_cluster_ips();
     } else {
-      d.edit.set_cluster_ips(std::vector{ip});
+      service.edit.set_cluster_ips(std::vector{ip});
     }
-  } else if (ip == old.cluster_ip() && d.spec.cluster_ips().empty() && !ip.empty()) {
-    d.edit.set_cluster_ips(old.cluster_ips());
+  } else if (ip == old.cluster_ip() && service.spec.cluster_ips().empty() && !ip.empty()) {
+    service.edit.set_cluster_ips(old.cluster_ips());
   }
 }
 
@@ -78,55 +78,55 @@ bool keeps_families(Spec spec, Spec old) {
 }
 
 // The secondary cluster IP and family are released only by a change to SingleStack.
-Result<void> release_secondary(const ServiceWrite& d, Spec old) {
-  const Spec spec = d.spec;
+Result<void> release_secondary(const ServiceWrite& service, Spec old) {
+  const Spec spec = service.spec;
   if (spec.ip_family_policy() == IPFamilyPolicy::kSingleStack) {
     const auto is_kept = [](Strings now, Strings before) {
       return now.size() > 1 && now == before;
     };
     if (is_kept(spec.cluster_ips(), old.cluster_ips()))
-      d.edit.set_cluster_ips(std::vector{old.cluster_ips()[0]});
+      service.edit.set_cluster_ips(std::vector{old.cluster_ips()[0]});
     if (is_kept(spec.ip_families(), old.ip_families()))
-      d.edit.set_ip_families(std::vector{old.ip_families()[0]});
+      service.edit.set_ip_families(std::vector{old.ip_families()[0]});
     return {};
   }
   const auto shrinks = [](Strings now, Strings before) {
     return !now.empty() && now.size() < before.size();
   };
   if (shrinks(spec.cluster_ips(), old.cluster_ips())) {
-    return d.reject_policy("must be 'SingleStack' to release the secondary cluster IP");
+    return service.reject_policy("must be 'SingleStack' to release the secondary cluster IP");
   }
   if (shrinks(spec.ip_families(), old.ip_families())) {
-    return d.reject_policy("must be 'SingleStack' to release the secondary IP family");
+    return service.reject_policy("must be 'SingleStack' to release the secondary IP family");
   }
   return {};
 }
 
 // Determines the Service's families and writes them to its spec. `old` is unset if it had none.
-Result<std::vector<IpFamily>> init_ip_families(const ServiceWrite& d, Spec old) {
-  const Spec spec = d.spec;
-  const std::vector<IpFamily>& available = d.call.core.services.families();
+Result<std::vector<IpFamily>> init_ip_families(const ServiceWrite& service, Spec old) {
+  const Spec spec = service.spec;
+  const std::vector<IpFamily>& available = service.call.core.services.families();
   const auto is_available = [&](IpFamily family) {
     return std::ranges::count(available, family) > 0;
   };
   const bool selectorless = is_headless(spec) && spec.selector().empty();
   if (!spec.has_ip_family_policy()) {
-    d.edit.set_ip_family_policy(selectorless ? IPFamilyPolicy::kRequireDualStack
-                                             : IPFamilyPolicy::kSingleStack);
+    service.edit.set_ip_family_policy(selectorless ? IPFamilyPolicy::kRequireDualStack
+                                                   : IPFamilyPolicy::kSingleStack);
   }
-  if (old.is_set()) SKIFF_CHECK(release_secondary(d, old));
+  if (old.is_set()) SKIFF_CHECK(release_secondary(service, old));
   const bool single = spec.ip_family_policy() == IPFamilyPolicy::kSingleStack;
   const Strings ips = spec.cluster_ips();
   if (single && (ips.size() > 1 || spec.ip_families().size() > 1)) {
-    return d.reject_policy(
+    return service.reject_policy(
         std::string("must be 'RequireDualStack' or 'PreferDualStack' when multiple ") +
         (ips.size() > 1 ? "cluster IPs" : "IP families") + " are specified");
   }
   std::vector<IpFamily> families;
   for (const std::string& f : spec.ip_families()) {
     if (f != "IPv4" && f != "IPv6") {
-      return d.reject("spec.ipFamilies[" + std::to_string(families.size()) + "]", f,
-                      R"(supported values: "IPv4", "IPv6")");
+      return service.reject("spec.ipFamilies[" + std::to_string(families.size()) + "]", f,
+                            R"(supported values: "IPv4", "IPv6")");
     }
     families.push_back(f == "IPv6" ? IpFamily::v6 : IpFamily::v4);
   }
@@ -134,33 +134,33 @@ Result<std::vector<IpFamily>> init_ip_families(const ServiceWrite& d, Spec old) 
     const auto family = family_of(ips[i]);
     if (!family) continue;  // "None", or what validation refuses
     if (!is_available(*family)) {
-      return d.reject("spec.clusterIPs[" + std::to_string(i) + "]", ips.json(),
-                      std::string(name_of(*family)) + " is not configured on this cluster");
+      return service.reject("spec.clusterIPs[" + std::to_string(i) + "]", ips.json(),
+                            std::string(name_of(*family)) + " is not configured on this cluster");
     }
     families.push_back(*family);
   }
   if (spec.ip_family_policy() == IPFamilyPolicy::kRequireDualStack && available.size() < 2 &&
       !selectorless) {
-    return d.reject_policy("this cluster is not configured for dual-stack services");
+    return service.reject_policy("this cluster is not configured for dual-stack services");
   }
   for (std::size_t i = 0; i < families.size(); ++i) {
     if (is_available(families[i]) || selectorless) continue;
-    return d.reject("spec.ipFamilies[" + std::to_string(i) + "]", name_of(families[i]),
-                    "not configured on this cluster");
+    return service.reject("spec.ipFamilies[" + std::to_string(i) + "]", name_of(families[i]),
+                          "not configured on this cluster");
   }
   if (families.empty()) families.push_back(available.front());
   // Manually managed endpoints may use an IP family that the cluster lacks.
   if (families.size() == 1 && !single && (available.size() > 1 || selectorless)) {
     families.push_back(families[0] == IpFamily::v4 ? IpFamily::v6 : IpFamily::v4);
   }
-  d.edit.ip_families().reset();
-  for (const IpFamily family : families) d.edit.ip_families().add(name_of(family));
+  service.edit.ip_families().reset();
+  for (const IpFamily family : families) service.edit.ip_families().add(name_of(family));
   return families;
 }
 
-Result<std::string> allocate_ip(const ServiceWrite& d, const std::string& requested,
+Result<std::string> allocate_ip(const ServiceWrite& service, const std::string& requested,
                                 IpFamily family) {
-  Call& call = d.call;
+  Call& call = service.call;
   ServiceAllocator& allocator = call.core.services;
   std::string ip = requested;
   if (requested.empty()) {
@@ -170,34 +170,35 @@ Result<std::string> allocate_ip(const ServiceWrite& d, const std::string& reques
     }
     ip = std::move(*next);
   } else if (const auto claimed = allocator.claim_ip(requested); !claimed) {
-    return d.reject("spec.clusterIPs", d.spec.cluster_ips().json(),
-                    "failed to allocate IP " + requested + ": " + claimed.error().message);
+    return service.reject("spec.clusterIPs", service.spec.cluster_ips().json(),
+                          "failed to allocate IP " + requested + ": " + claimed.error().message);
   }
   call.reservations.on_abort([&allocator, ip] { allocator.release_ip(ip); });
   call.reservations.take("ip/" + ip);
   // Another server may have just reserved the address by hand.
-  const std::string address = keys::of("networking.k8s.io", "ipaddresses", "", ip);
-  if (call.core.options.shared && !call.core.store.get(address)) {
-    call.reservations.require({store::Range::key(address), 0});
+  const std::string address_key = keys::of("networking.k8s.io", "ipaddresses", "", ip);
+  if (call.core.options.shared && !call.core.store.get(address_key)) {
+    call.reservations.require({store::Range::key(address_key), 0});
   }
   return ip;
 }
 
 // Allocates an address for each family, except those that are `held` already.
-Result<void> allocate_cluster_ips(const ServiceWrite& d, const std::vector<IpFamily>& families,
-                                  Strings held) {
-  const Strings requested = d.spec.cluster_ips();
-  if (requested[0] != d.spec.cluster_ip()) {
-    return d.reject("spec.clusterIPs", requested.json(), "first value must match `clusterIP`");
+Result<void> allocate_cluster_ips(const ServiceWrite& service,
+                                  const std::vector<IpFamily>& families, Strings held) {
+  const Strings requested = service.spec.cluster_ips();
+  if (requested[0] != service.spec.cluster_ip()) {
+    return service.reject("spec.clusterIPs", requested.json(),
+                          "first value must match `clusterIP`");
   }
-  if (is_headless(d.spec)) return {};
+  if (is_headless(service.spec)) return {};
   std::vector<std::string> ips;
   for (std::size_t i = 0; i < families.size(); ++i) {
     std::string& ip = ips.emplace_back(requested[i]);
     if (!ip.empty() && held.contains(ip)) continue;
-    SKIFF_TRY(ip, allocate_ip(d, requested[i], families[i]));
+    SKIFF_TRY(ip, allocate_ip(service, requested[i], families[i]));
   }
-  d.edit.set_cluster_ip(ips.front()).set_cluster_ips(ips);
+  service.edit.set_cluster_ip(ips.front()).set_cluster_ips(ips);
   return {};
 }
 
@@ -213,8 +214,8 @@ std::set<int> held_node_ports(Spec spec) {
   return may_have_node_ports(spec) ? named_node_ports(spec) : std::set<int>();
 }
 
-Result<int> allocate_port(const ServiceWrite& d, std::string_view field, int requested) {
-  Call& call = d.call;
+Result<int> allocate_port(const ServiceWrite& service, std::string_view field, int requested) {
+  Call& call = service.call;
   ServiceAllocator& allocator = call.core.services;
   int port = requested;
   if (requested == 0) {
@@ -222,7 +223,7 @@ Result<int> allocate_port(const ServiceWrite& d, std::string_view field, int req
     if (!next) return errors::internal("failed to allocate a nodePort: " + next.error().message);
     port = *next;
   } else if (const auto claimed = allocator.claim_port(requested); !claimed) {
-    return d.reject(field, requested, claimed.error().message);
+    return service.reject(field, requested, claimed.error().message);
   }
   call.reservations.on_abort([&allocator, port] { allocator.release_port(port); });
   call.reservations.take("port/" + std::to_string(port));
@@ -230,48 +231,49 @@ Result<int> allocate_port(const ServiceWrite& d, std::string_view field, int req
 }
 
 // Ports with the same number, such as for TCP and UDP, share a node port.
-Result<void> allocate_node_ports(const ServiceWrite& d, std::set<int> held) {
-  if (!may_have_node_ports(d.spec)) return {};
+Result<void> allocate_node_ports(const ServiceWrite& service, std::set<int> held) {
+  if (!may_have_node_ports(service.spec)) return {};
   std::map<std::int64_t, int> by_port;
-  const auto ports = d.edit.ports().items();
+  const auto ports = service.edit.ports().items();
   for (std::size_t i = 0; i < ports.size(); ++i) {
     const std::int64_t number = ports[i].view().port();
     int requested = static_cast<int>(ports[i].view().node_port());
-    if (requested == 0 && !needs_node_ports(d.spec)) continue;
+    if (requested == 0 && !needs_node_ports(service.spec)) continue;
     if (requested == 0 && by_port.contains(number)) requested = by_port[number];
     if (requested == 0 || !held.contains(requested)) {
-      SKIFF_TRY(requested,
-                allocate_port(d, "spec.ports[" + std::to_string(i) + "].nodePort", requested));
+      SKIFF_TRY(requested, allocate_port(service, "spec.ports[" + std::to_string(i) + "].nodePort",
+                                         requested));
       held.insert(requested);
     }
     by_port.emplace(number, requested);
     ports[i].set_node_port(requested);
   }
-  if (!needs_health_check_port(d.spec)) return {};
-  const int requested = static_cast<int>(d.spec.health_check_node_port());
+  if (!needs_health_check_port(service.spec)) return {};
+  const int requested = static_cast<int>(service.spec.health_check_node_port());
   if (requested != 0 && held.contains(requested)) return {};
-  SKIFF_TRY(const int port, allocate_port(d, "spec.healthCheckNodePort", requested));
-  d.edit.set_health_check_node_port(port);
+  SKIFF_TRY(const int port, allocate_port(service, "spec.healthCheckNodePort", requested));
+  service.edit.set_health_check_node_port(port);
   return {};
 }
 
 // Keeps previously allocated values that the update omits.
-void keep_allocated(const ServiceWrite& d, Spec old) {
-  const Spec spec = d.spec;
+void keep_allocated(const ServiceWrite& service, Spec old) {
+  const Spec spec = service.spec;
   if (!is_external_name(spec) && !is_external_name(old)) {
     if (spec.cluster_ip().empty()) {
-      d.edit.set_cluster_ip(old.cluster_ip());
-      if (spec.cluster_ips().empty()) d.edit.set_cluster_ips(old.cluster_ips());
+      service.edit.set_cluster_ip(old.cluster_ip());
+      if (spec.cluster_ips().empty()) service.edit.set_cluster_ips(old.cluster_ips());
     }
-    if (!spec.has_ip_family_policy()) d.edit.set_ip_family_policy(if_set(old.ip_family_policy()));
-    if (!spec.ip_families().is_set()) d.edit.set_ip_families(if_set(old.ip_families()));
+    if (!spec.has_ip_family_policy())
+      service.edit.set_ip_family_policy(if_set(old.ip_family_policy()));
+    if (!spec.ip_families().is_set()) service.edit.set_ip_families(if_set(old.ip_families()));
   }
   if (may_have_node_ports(spec) && may_have_node_ports(old)) {
     // A port keeps its node port by name, unless the update uses that one elsewhere.
     const std::set<int> used = named_node_ports(spec);
     std::map<std::string_view, int> allocated;
     for (const auto port : old.ports()) allocated[port.name()] = static_cast<int>(port.node_port());
-    for (const auto port : d.edit.ports().items()) {
+    for (const auto port : service.edit.ports().items()) {
       const auto kept = allocated.find(port.view().name());
       if (port.view().node_port() == 0 && kept != allocated.end() && kept->second != 0 &&
           !used.contains(kept->second))
@@ -279,14 +281,14 @@ void keep_allocated(const ServiceWrite& d, Spec old) {
     }
   }
   if (needs_health_check_port(spec) && spec.health_check_node_port() == 0) {
-    d.edit.set_health_check_node_port(api::omit_empty(old.health_check_node_port()));
+    service.edit.set_health_check_node_port(api::omit_empty(old.health_check_node_port()));
   }
 }
 
 // On a type change, clears the fields specific to the old type, unless the update changed them too.
-void drop_type_dependent(const ServiceWrite& d, Spec old) {
-  const Spec spec = d.spec;
-  const SpecEditor edit = d.edit;
+void drop_type_dependent(const ServiceWrite& service, Spec old) {
+  const Spec spec = service.spec;
+  const SpecEditor edit = service.edit;
   const auto same = [&](auto field) { return (spec.*field)() == (old.*field)(); };
   if (is_external_name(spec) && !is_external_name(old)) {
     if (same(&Spec::cluster_ip)) edit.clear_cluster_ip();
@@ -341,14 +343,14 @@ std::vector<std::string> held_ips(Spec spec) {
 }  // namespace
 
 Result<void> on_create(Call& call, Value& doc) {
-  const ServiceWrite d(call, doc);
-  if (is_external_name(d.spec)) return {};
-  if (!d.spec.cluster_ip().empty() && d.spec.cluster_ips().empty()) {
-    d.edit.set_cluster_ips(std::vector{d.spec.cluster_ip()});
+  const ServiceWrite service(call, doc);
+  if (is_external_name(service.spec)) return {};
+  if (!service.spec.cluster_ip().empty() && service.spec.cluster_ips().empty()) {
+    service.edit.set_cluster_ips(std::vector{service.spec.cluster_ip()});
   }
-  SKIFF_TRY(const auto families, init_ip_families(d, api::absent<Spec>()));
-  SKIFF_CHECK(allocate_cluster_ips(d, families, api::absent<Strings>()));
-  return allocate_node_ports(d, {});
+  SKIFF_TRY(const auto families, init_ip_families(service, api::absent<Spec>()));
+  SKIFF_CHECK(allocate_cluster_ips(service, families, api::absent<Strings>()));
+  return allocate_node_ports(service, {});
 }
 
 Result<void> on_update(Call& call, Value& doc, const Value& old_doc) {
@@ -357,22 +359,24 @@ Result<void> on_update(Call& call, Value& doc, const Value& old_doc) {
     api::edit<Service>(doc).status().set_load_balancer(
         api::Document<api::corev1::LoadBalancerStatus>());
   }
-  const ServiceWrite d(call, doc);
-  drop_type_dependent(d, old);
-  keep_allocated(d, old);
-  if (!is_external_name(d.spec)) {
-    normalize_cluster_ips(d, old);
+  const ServiceWrite service(call, doc);
+  drop_type_dependent(service, old);
+  keep_allocated(service, old);
+  if (!is_external_name(service.spec)) {
+    normalize_cluster_ips(service, old);
     const bool had_ips = !is_external_name(old);
-    if (had_ips && d.spec.cluster_ip() != old.cluster_ip()) {
-      return d.reject("spec.clusterIPs[0]", d.spec.cluster_ips().json(), "may not change once set");
+    if (had_ips && service.spec.cluster_ip() != old.cluster_ip()) {
+      return service.reject("spec.clusterIPs[0]", service.spec.cluster_ips().json(),
+                            "may not change once set");
     }
-    if (!had_ips || !keeps_families(d.spec, old)) {
-      SKIFF_TRY(const auto families, init_ip_families(d, had_ips ? old : api::absent<Spec>()));
-      SKIFF_CHECK(allocate_cluster_ips(d, families, old.cluster_ips()));
+    if (!had_ips || !keeps_families(service.spec, old)) {
+      SKIFF_TRY(const auto families,
+                init_ip_families(service, had_ips ? old : api::absent<Spec>()));
+      SKIFF_CHECK(allocate_cluster_ips(service, families, old.cluster_ips()));
     }
-    SKIFF_CHECK(allocate_node_ports(d, held_node_ports(old)));
+    SKIFF_CHECK(allocate_node_ports(service, held_node_ports(old)));
   }
-  release_on_commit(call, old, d.spec);
+  release_on_commit(call, old, service.spec);
   return {};
 }
 

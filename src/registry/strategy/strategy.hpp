@@ -83,7 +83,7 @@ void add_finalizer(Value& doc, std::string_view finalizer);
 namespace pods {
 // Where the ServiceAccount plugin mounts the token, and the prefix of its volume's name.
 inline constexpr std::string_view kTokenPath = "/var/run/secrets/kubernetes.io/serviceaccount";
-inline constexpr std::string_view kTokenVolume = "kube-api-access-";
+inline constexpr std::string_view kTokenVolumePrefix = "kube-api-access-";
 bool mounts_token(api::corev1::Container container);
 
 Result<void> on_create(Call& call, Value& doc);

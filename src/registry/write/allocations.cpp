@@ -42,9 +42,9 @@ store::Op release_op(std::string_view key, std::optional<Revision> expect) {
 }
 
 void rebuild_allocator(Core& core) {
-  auto fresh = ServiceAllocator::make(*core.env.random, core.options.service_cidr,
-                                      core.options.node_port_min, core.options.node_port_max);
-  if (fresh) core.services = std::move(*fresh);
+  auto rebuilt = ServiceAllocator::make(*core.env.random, core.options.service_cidr,
+                                        core.options.node_port_min, core.options.node_port_max);
+  if (rebuilt) core.services = std::move(*rebuilt);
   adopt_ranges(core);
   adopt_services(core);
 }
@@ -125,7 +125,7 @@ bool is_reserved_manually(const store::Item& address) {
       "ipallocator.k8s.io");
 }
 
-void read_ranges(Core& core) {
+void load_service_cidrs(Core& core) {
   std::vector<std::string> cidrs;
   for (const ItemPtr& item : core.all(kGroup, "servicecidrs", "")) {
     const ObjectPtr range = object_of(item);
@@ -139,7 +139,7 @@ void read_ranges(Core& core) {
 }  // namespace
 
 void adopt_ranges(Core& core) {
-  read_ranges(core);
+  load_service_cidrs(core);
   for (const ItemPtr& item : core.all(kGroup, "ipaddresses", "")) {
     if (is_reserved_manually(*item)) core.services.set_reserved(keys::name_of(item->key), true);
   }
@@ -158,7 +158,7 @@ Task<void> watch_ranges(Core* core) {
     auto watch = core->store.watch(std::move(options));
     if (!watch) co_return;
     for (;;) {
-      read_ranges(*core);
+      load_service_cidrs(*core);
       adopt_services(*core);  // a new range may cover the addresses of a terminating one
       const auto events = co_await (*watch)->next();
       if (!events && events.error().code == Code::expired) break;

@@ -53,18 +53,18 @@ class ServedVersions final : public api::KindVersions {
 
 // Fields that this request cannot set. They are reset to their old values and gain no owner.
 std::vector<std::string_view> ignored_fields(const api::Resource& r, std::string_view subresource) {
-  const bool requests = r.is("certificates.k8s.io", "certificatesigningrequests");
+  const bool is_csr = r.is("certificates.k8s.io", "certificatesigningrequests");
   if (subresource == "approval") return {"spec", "status.certificate"};
   if (subresource == "resize" || subresource == "ephemeralcontainers")
     return {"metadata", "status"};
   if (subresource != "status") {
     std::vector<std::string_view> out;
     if (r.subresource("status")) out.push_back("status");
-    if (requests) out.push_back("spec");
+    if (is_csr) out.push_back("spec");
     return out;
   }
   std::vector<std::string_view> out{"spec"};
-  if (requests) out.push_back("status.conditions");
+  if (is_csr) out.push_back("status.conditions");
   if (status_preserves_metadata(r)) out.push_back("metadata");
   if (r.is("apps", "deployments")) out.push_back("metadata.labels");
   if (r.is("", "pods")) {

@@ -46,9 +46,9 @@ Error bad_patch(const Write& patch, const Value& doc, const std::string& reason)
   return causes.to_error("", "", "");
 }
 
-Result<void> report_unknown(const Target& target, const Value& doc,
-                            std::vector<std::string> problems, const WriteContext& context,
-                            const Write* patch) {
+Result<void> report_strict_errors(const Target& target, const Value& doc,
+                                  std::vector<std::string> problems, const WriteContext& context,
+                                  const Write* patch) {
   problems.insert(problems.end(), context.duplicate_fields.begin(), context.duplicate_fields.end());
   if (problems.empty() || context.field_validation == FieldValidation::ignore) return {};
   if (context.field_validation == FieldValidation::warn) {
@@ -102,10 +102,10 @@ api::FieldErrors validate_document(const Target& target, const Value& doc, const
   const api::Resource& served = *target.resource;
   // These have rules of their own in the request's API version.
   if ((served.custom && keys::converts(served)) || served.is("events.k8s.io", "events")) {
-    Value now = doc, before = old ? *old : Value();
-    to_served(served, now);
+    Value served_doc = doc, before = old ? *old : Value();
+    to_served(served, served_doc);
     if (old) to_served(served, before);
-    api::validate(served, now, old ? &before : nullptr, target.subresource, problems);
+    api::validate(served, served_doc, old ? &before : nullptr, target.subresource, problems);
     if (served.custom || !problems.empty()) return problems;
   }
   const api::Resource& stored = keys::stored(served);
@@ -225,7 +225,7 @@ Result<void> decode_document(const Target& target, const api::Type& type, Value&
     if (patch && !applied) return bad_patch(*patch, doc, ok.error().message);
     return bad_request(cannot_handle(target, doc, ok.error().message));
   }
-  SKIFF_CHECK(report_unknown(target, doc, std::move(unknown), context, patch));
+  SKIFF_CHECK(report_strict_errors(target, doc, std::move(unknown), context, patch));
   if (repeated_owners && context.warnings)
     context.warnings->push_back(".metadata.ownerReferences: duplicate entries were removed");
   const auto metadata = edit_metadata(doc);

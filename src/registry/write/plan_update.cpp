@@ -393,18 +393,18 @@ Result<void> patch_json(Value& doc, const Value& patch) {
 
 // A JSON patch may assume that built-in objects have a status, although an empty one is not stored.
 Result<void> patch_with_status(const api::Resource& served, Value& doc, const Value& patch) {
-  const bool lacks = !served.custom && served.subresource("status") &&
-                     !api::commonv1::Object(doc).status().is_set();
-  if (lacks) api::edit<api::commonv1::Object>(doc).status();
+  const bool lacks_status = !served.custom && served.subresource("status") &&
+                            !api::commonv1::Object(doc).status().is_set();
+  if (lacks_status) api::edit<api::commonv1::Object>(doc).status();
   SKIFF_CHECK(patch_json(doc, patch));
-  if (lacks && doc.is_object() && api::commonv1::Object(doc).status().json().empty())
+  if (lacks_status && doc.is_object() && api::commonv1::Object(doc).status().json().empty())
     api::edit<api::commonv1::Object>(doc).clear_status();
   return {};
 }
 
 // Whether a patch refers to managedFields, which parsed documents leave out. A view would not
 // distinguish null, which removes the field, from an absent member.
-bool names_managed_fields(api::PatchType type, const Value& patch) {
+bool mentions_managed_fields(api::PatchType type, const Value& patch) {
   if (type != api::PatchType::json) return patch["metadata"].has("managedFields");
   const auto operations = patch.items();
   return std::any_of(operations.begin(), operations.end(), [](const Value& operation) {
@@ -422,7 +422,7 @@ Result<void> patch_document(const Target& target, const api::Type& type, const W
   Value& doc = plan.document;
   if (!scale) to_served(served, doc);
   const Value& patch = write.object;
-  if (names_managed_fields(write.patch_type, patch)) {
+  if (mentions_managed_fields(write.patch_type, patch)) {
     const std::string_view managed = managed_fields_of(*plan.replaces);
     SKIFF_TRY(Value list, api::parse_json(managed.empty() ? std::string_view("[]") : managed));
     edit_metadata(doc).set_managed_fields(api::ListView<api::metav1::ManagedFieldsEntry>(list));

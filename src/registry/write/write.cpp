@@ -165,8 +165,8 @@ Task<void> catch_up(Batch* batch) {
     if (!current) fail_remaining(*batch, annotate(current.error(), "nothing was written"));
     batch->current = current.has_value();
   }
-  const bool open = any_at(*batch, Stage::waiting) || any_at(*batch, Stage::unconfirmed);
-  if (!open || !batch->current) co_return;
+  const bool unfinished = any_at(*batch, Stage::waiting) || any_at(*batch, Stage::unconfirmed);
+  if (!unfinished || !batch->current) co_return;
   if (batch->context.recheck_access) {
     const auto recheck = std::exchange(batch->context.recheck_access, nullptr);
     const Result<void> allowed = co_await recheck();
@@ -385,7 +385,7 @@ Task<std::vector<Result<Written>>> write_many(Core* core, std::vector<Write> wri
   co_return results;
 }
 
-Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions selectors,
+Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions list_options,
                                       DeleteOptions options, WriteContext context) {
   if (!target.resource->allows(api::kDeleteCollection)) {
     co_return errors::method_not_allowed(*target.resource, "deletecollection");
@@ -397,9 +397,9 @@ Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions sel
   }
   Listing listing;
   if (converts_by_webhook(*target.resource)) {
-    SKIFF_CO_TRY(listing, co_await list_converted(core, target, selectors));
+    SKIFF_CO_TRY(listing, co_await list_converted(core, target, list_options));
   } else {
-    SKIFF_CO_TRY(listing, co_await read_list_at(core, target, selectors));
+    SKIFF_CO_TRY(listing, co_await read_list_at(core, target, list_options));
   }
   // A deletion copies its object several times, so a large collection is deleted in batches.
   constexpr std::size_t kBatchBytes = 4U << 20U;

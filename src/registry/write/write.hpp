@@ -8,7 +8,7 @@ namespace skiff::registry {
 Task<Result<Written>> write_one(Core* core, Write write, WriteContext context);
 Task<std::vector<Result<Written>>> write_many(Core* core, std::vector<Write> writes,
                                               WriteContext context);
-Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions selectors,
+Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions list_options,
                                       DeleteOptions options, WriteContext context);
 
 }  // namespace skiff::registry

@@ -5,10 +5,10 @@
 
 namespace skiff::registry {
 
-class CurrentKind {
+class CurrentResource {
  public:
-  CurrentKind(Catalog& catalog, const api::ResourcePtr& kind)
-      : catalog_(catalog), initial_(kind), current_(kind) {}
+  CurrentResource(Catalog& catalog, const api::ResourcePtr& resource)
+      : catalog_(catalog), initial_(resource), current_(resource) {}
 
   // Returns the current resource, or the last one if it is no longer served.
   const api::ResourcePtr& get() {
