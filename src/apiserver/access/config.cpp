@@ -130,7 +130,7 @@ Task<Result<void>> read_authentication(Access::State* state, AuthenticationSetti
   if (settings.webhook_config.empty()) co_return Result<void>();
   auto access = co_await client::load_kubeconfig(state->env, settings.webhook_config);
   if (!access) co_return annotate(access.error(), "--authentication-token-webhook-config-file");
-  state->tokens = std::make_unique<TokenWebhook>(
+  state->token_webhook = std::make_unique<TokenWebhook>(
       state->env, std::move(*access), settings.webhook_version, settings.webhook_cache_ttl);
   co_return Result<void>();
 }
@@ -199,9 +199,9 @@ Task<Result<registry::UserPtr>> Access::State::authenticate(std::string token) {
     user = co_await jwt_issuer->authenticate(std::move(copy));
     if (!user) log::info("apiserver", "token rejected", {{"error", user.error()}});
   }
-  if (!user && tokens) {
+  if (!user && token_webhook) {
     std::string copy = token;
-    user = co_await tokens->authenticate(std::move(copy));
+    user = co_await token_webhook->authenticate(std::move(copy));
   }
   if (!user || user->name.empty()) co_return unauthorized_error;
   user->groups.emplace_back("system:authenticated");

@@ -14,7 +14,7 @@ struct Access::State {
 
   // Returns true if an external service is consulted, so that a request may have to wait.
   bool uses_remote_auth() const {
-    return !issuers.empty() || tokens || uses(Authorizer::Mode::webhook);
+    return !issuers.empty() || token_webhook || uses(Authorizer::Mode::webhook);
   }
   bool uses(Authorizer::Mode mode) const {
     return std::ranges::count(authorizers, mode, &Authorizer::Member::mode) > 0;
@@ -26,7 +26,7 @@ struct Access::State {
   Env env;
   std::unique_ptr<Audit> audit;  // null: auditing is off
   std::vector<std::unique_ptr<JwtIssuer>> issuers;
-  std::unique_ptr<TokenWebhook> tokens;
+  std::unique_ptr<TokenWebhook> token_webhook;
   ResponseCache<registry::UserPtr> token_cache;
   std::vector<Authorizer::Member> authorizers;  // in the configured order
 };

@@ -149,18 +149,18 @@ Result<void> admit_owners(registry::Catalog& catalog, AccessChecks& checks,
     const std::string& version = owner.api_version();
     const std::size_t slash = version.find('/');
     const std::string group = slash == std::string::npos ? "" : version.substr(0, slash);
-    const api::ResourcePtr kind = catalog.find_kind(
+    const api::ResourcePtr resource = catalog.find_kind(
         group, slash == std::string::npos ? version : version.substr(slash + 1), owner.kind());
     const std::string owner_type = version + ' ' + owner.kind();
-    if (!kind) {
+    if (!resource) {
       return reject(request,
                     "cannot set blockOwnerDeletion in this case because there is no " + owner_type);
     }
     const Attributes a{.verb = "update",
                        .group = group,
-                       .resource = std::string(kind->plural),
+                       .resource = std::string(resource->plural),
                        .subresource = "finalizers",
-                       .ns = kind->namespaced ? target.ns : "",
+                       .ns = resource->namespaced ? target.ns : "",
                        .name = owner.name()};
     if (!checks.allows(user, a)) {
       return reject(request,

@@ -80,9 +80,9 @@ Value options_of(const AdmissionRequest& request, std::string_view kind) {
 
 Result<void> VersionedAttributes::accept_mutation(Value next) {
   const metav1::PartialObjectMetadata before(object);
-  if (before.kind() == requested_resource->kind) {
-    SKIFF_CHECK(api::decode(*requested_resource->type, next, nullptr));
-    api::apply_defaults(*requested_resource, next);
+  if (before.kind() == resource->kind) {
+    SKIFF_CHECK(api::decode(*resource->type, next, nullptr));
+    api::apply_defaults(*resource, next);
   }
   const metav1::PartialObjectMetadata after(next);
   const bool same = after.kind() == before.kind() && after.api_version() == before.api_version() &&
@@ -106,14 +106,14 @@ Error rejection(const AdmissionRequest& request, Code code, const std::string& r
   return {code, std::move(text), std::move(details)};
 }
 
-Value request_document(const api::Resource& requested, const AdmissionRequest& request) {
+Value request_document(const api::Resource& matched, const AdmissionRequest& request) {
   const registry::Target& target = *request.target;
   const api::Resource& served = *target.resource;
   const auto [operation, options] = operation_name(request.operation);
   Value document;
   const auto out = api::edit<admissionv1::AdmissionRequest>(document);
-  set_kind(out.kind(), requested, target.subresource);
-  set_resource(out.resource(), requested);
+  set_kind(out.kind(), matched, target.subresource);
+  set_resource(out.resource(), matched);
   if (!target.subresource.empty()) out.set_sub_resource(target.subresource);
   set_kind(out.request_kind(), served, target.subresource);
   set_resource(out.request_resource(), served);
@@ -157,7 +157,7 @@ RequestExpressions::RequestExpressions(registry::Registry& registry, Authorizer&
     : user_(request.context->user),
       pacer_(pacer),
       checks_(authorizer),
-      request_(request_document(*versioned.requested_resource, request)),
+      request_(request_document(*versioned.resource, request)),
       namespace_(namespace_of(registry, request)) {
   set("object", &versioned.object);
   set("oldObject", &versioned.old);

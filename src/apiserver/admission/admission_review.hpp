@@ -16,7 +16,7 @@ using registry::ReinvocationState;
 
 // The objects of a write, converted to the version that a rule matched. Null if absent.
 struct VersionedAttributes {
-  api::ResourcePtr requested_resource;
+  api::ResourcePtr resource;
   api::Value object;
   api::Value old;
 
@@ -28,8 +28,8 @@ struct VersionedAttributes {
 // `pods "web" is forbidden: REASON`, with `reason` as its cause.
 Error rejection(const registry::AdmissionRequest& request, Code code, const std::string& reason);
 
-// The AdmissionRequest without its objects. `requested` is the version that a rule matched.
-api::Value request_document(const api::Resource& requested,
+// The AdmissionRequest without its objects. `matched` is the version that a rule matched.
+api::Value request_document(const api::Resource& matched,
                             const registry::AdmissionRequest& request);
 // Returns the request's Namespace, or null for cluster-scoped objects.
 api::ObjectPtr namespace_of(registry::Registry& registry,

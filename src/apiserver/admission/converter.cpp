@@ -132,22 +132,21 @@ Task<Result<void>> Converter::convert(const api::Resource* from, api::ResourcePt
   co_return Result<void>();
 }
 
-Task<Result<VersionedAttributes>> Converter::versioned_attributes(
-    api::ResourcePtr requested_resource, const AdmissionRequest* request) {
+Task<Result<VersionedAttributes>> Converter::versioned_attributes(api::ResourcePtr resource,
+                                                                  const AdmissionRequest* request) {
   VersionedAttributes out;
-  out.requested_resource = requested_resource;
+  out.resource = resource;
   if (request->object) out.object = *request->object;
   if (request->old) out.old = *request->old;
-  SKIFF_CO_CHECK(co_await convert(request->resource, requested_resource, &out.object));
-  SKIFF_CO_CHECK(co_await convert(request->resource, requested_resource, &out.old));
+  SKIFF_CO_CHECK(co_await convert(request->resource, resource, &out.object));
+  SKIFF_CO_CHECK(co_await convert(request->resource, resource, &out.old));
   co_return out;
 }
 
 Task<Result<void>> Converter::convert_back(VersionedAttributes versioned,
                                            const AdmissionRequest* request) {
   // The target's resource keeps the stored version of its kind alive.
-  SKIFF_CO_CHECK(
-      co_await convert(versioned.requested_resource.get(), request->resource, &versioned.object));
+  SKIFF_CO_CHECK(co_await convert(versioned.resource.get(), request->resource, &versioned.object));
   *request->object = std::move(versioned.object);
   co_return Result<void>();
 }

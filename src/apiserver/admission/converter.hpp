@@ -16,8 +16,8 @@ class Converter {
   Task<Result<std::vector<api::Value>>> convert_with_webhook(api::ResourcePtr to,
                                                              std::vector<api::Value> documents);
 
-  // Converts the request's objects to the version `requested`.
-  Task<Result<VersionedAttributes>> versioned_attributes(api::ResourcePtr requested,
+  // Converts the request's objects to the version `resource`.
+  Task<Result<VersionedAttributes>> versioned_attributes(api::ResourcePtr resource,
                                                          const registry::AdmissionRequest* request);
   // Converts the mutated object back and stores it in the request.
   Task<Result<void>> convert_back(VersionedAttributes versioned,

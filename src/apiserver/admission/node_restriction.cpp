@@ -140,7 +140,7 @@ Result<void> admit_pod(const std::string& node, const AdmissionRequest& r) {
   return {};
 }
 
-// A node may only remove its finalizer from a PV, report that its directory is used or missing, and
+// A node may only change a PV's finalizers, report that its directory is used or missing, and
 // report the resized capacity of a PVC.
 Result<void> admit_storage(const AdmissionRequest& r) {
   if (!r.object || !r.old) return {};
@@ -251,10 +251,10 @@ Result<void> admit_certificate_of_pod(store::Store& store, AccessChecks& checks,
   return forbidden(r, "the pod has no podCertificate volume for the signer " + spec.signer_name());
 }
 
-void add(std::vector<std::string>& out, std::string_view kind, const std::string& ns,
+void add(std::vector<std::string>& out, std::string_view resource, const std::string& ns,
          const std::string& name) {
   if (name.empty()) return;
-  out.push_back(std::string(kind) + "/" + ns + "/" + name);
+  out.push_back(std::string(resource) + "/" + ns + "/" + name);
 }
 
 void add_container(std::vector<std::string>& out, const std::string& ns,
@@ -314,24 +314,25 @@ std::vector<std::string> referenced_objects(const Value& pod) {
 Result<void> NodeAuthorizer::check_write(store::Store& store, AccessChecks& checks,
                                          const std::string& node, const AdmissionRequest& r,
                                          bool is_server_node) {
-  const api::Resource& kind = *r.resource;
-  if (kind.is("", "nodes")) return admit_node(node, r, is_server_node);
-  if (kind.is("", "pods")) return admit_pod(node, r);
-  if (kind.group.empty() && kind.plural.starts_with("persistentvolume")) return admit_storage(r);
-  if (kind.group.empty() && r.target->subresource == "token") {
+  const api::Resource& resource = *r.resource;
+  if (resource.is("", "nodes")) return admit_node(node, r, is_server_node);
+  if (resource.is("", "pods")) return admit_pod(node, r);
+  if (resource.group.empty() && resource.plural.starts_with("persistentvolume"))
+    return admit_storage(r);
+  if (resource.group.empty() && r.target->subresource == "token") {
     return admit_token(store, checks, node, r);
   }
-  if (kind.is("certificates.k8s.io", "podcertificaterequests")) {
+  if (resource.is("certificates.k8s.io", "podcertificaterequests")) {
     return admit_certificate_of_pod(store, checks, node, r);
   }
   if (!r.object) return {};
   const Value& object = *r.object;
   const bool named_after_node =
-      kind.is("coordination.k8s.io", "leases") || kind.is("storage.k8s.io", "csinodes");
+      resource.is("coordination.k8s.io", "leases") || resource.is("storage.k8s.io", "csinodes");
   if (named_after_node && api::object_meta(object).name() != node) {
     return forbidden(r, "node \"" + node + "\" may only modify the object with its own name");
   }
-  const bool slice = kind.is("resource.k8s.io", "resourceslices");
+  const bool slice = resource.is("resource.k8s.io", "resourceslices");
   if (slice && resourcev1::ResourceSlice(object).spec().node_name() != node) {
     return forbidden(r, "node \"" + node + "\" may only modify its own ResourceSlices");
   }

@@ -79,9 +79,9 @@ Result<Value> mutated(const VersionedAttributes& versioned, Value change, bool j
       .set_api_version(metav1::PartialObjectMetadata(next).api_version())
       .set_kind(metav1::PartialObjectMetadata(next).kind());
   api::FieldWrite write;
-  write.type = versioned.requested_resource->type;
+  write.type = versioned.resource->type;
   write.kind = metav1::PartialObjectMetadata(next).kind();
-  for (const api::Subresource& sub : versioned.requested_resource->subresources) {
+  for (const api::Subresource& sub : versioned.resource->subresources) {
     if (sub.type && sub.kind == write.kind) write.type = sub.type;
   }
   write.api_version = metav1::PartialObjectMetadata(next).api_version();
@@ -110,8 +110,8 @@ Policies::Policy Policies::compile(const Value& doc, bool mutating) {
   const auto mutating_spec = admissionregistrationv1::MutatingAdmissionPolicy(doc).spec();
   const std::set<std::string> variables = variables_of(spec);
   const auto program = [&](const std::string& text) {
-    auto created = Program::compile(text, variables);
-    return created ? std::optional<Program>(std::move(*created)) : std::nullopt;
+    auto compiled = Program::compile(text, variables);
+    return compiled ? std::optional<Program>(std::move(*compiled)) : std::nullopt;
   };
   Policy p;
   p.name = api::object_meta(doc).name();
@@ -119,38 +119,38 @@ Policies::Policy Policies::compile(const Value& doc, bool mutating) {
   p.fails_closed = spec.failure_policy() != admissionregistrationv1::FailurePolicyType::kIgnore;
   p.reinvoke_if_needed = mutating_spec.reinvocation_policy() ==
                          admissionregistrationv1::ReinvocationPolicyType::kIfNeeded;
-  p.param_version = spec.param_kind().api_version();
+  p.param_api_version = spec.param_kind().api_version();
   p.param_kind = spec.param_kind().kind();
   const auto match = spec.match_constraints();
   p.rules = WriteRule::parse(match.resource_rules());
   p.excluded = WriteRule::parse(match.exclude_resource_rules());
   p.set_match_criteria(match.match_policy(), match.namespace_selector(), match.object_selector());
   for (const auto c : spec.match_conditions()) {
-    if (auto created = program(c.expression())) p.conditions.push_back(std::move(*created));
+    if (auto compiled = program(c.expression())) p.conditions.push_back(std::move(*compiled));
   }
   for (const auto v : spec.variables()) {
-    if (auto created = program(v.expression())) {
-      p.variables.push_back({v.name(), std::move(*created)});
+    if (auto compiled = program(v.expression())) {
+      p.variables.push_back({v.name(), std::move(*compiled)});
     }
   }
   for (const auto v : spec.validations()) {
-    auto created = program(v.expression());
-    if (!created) continue;
-    Validation one{std::move(*created), v.message(), std::nullopt, v.reason().str()};
+    auto compiled = program(v.expression());
+    if (!compiled) continue;
+    Validation one{std::move(*compiled), v.message(), std::nullopt, v.reason().str()};
     if (!v.message_expression().empty()) {
       one.message_program = program(v.message_expression());
     }
     p.validations.push_back(std::move(one));
   }
   for (const auto a : spec.audit_annotations()) {
-    if (auto created = program(a.value_expression()))
-      p.audit_annotations.push_back({a.key(), std::move(*created)});
+    if (auto compiled = program(a.value_expression()))
+      p.audit_annotations.push_back({a.key(), std::move(*compiled)});
   }
   for (const auto m : mutating_spec.mutations()) {
     const bool patch = m.patch_type() == admissionregistrationv1::MutationPatchType::kJSONPatch;
-    auto created =
+    auto compiled =
         program(patch ? m.json_patch().expression() : m.apply_configuration().expression());
-    if (created) p.mutations.push_back({std::move(*created), patch});
+    if (compiled) p.mutations.push_back({std::move(*compiled), patch});
   }
   return p;
 }
@@ -181,7 +181,7 @@ void Policies::apply(const store::Item& item, bool erased) {
     b.rules.push_back({{"*"}, {"*"}, {"*"}, {"*/*"}});  // all that the policy names
   b.excluded = WriteRule::parse(match.exclude_resource_rules());
   b.set_match_criteria(match.match_policy(), match.namespace_selector(), match.object_selector());
-  b.params = spec.param_ref().json();
+  b.param_ref = spec.param_ref().json();
   b.actions = spec.validation_actions().json();
   bindings_.emplace(item.key, std::make_shared<const Binding>(std::move(b)));
 }
@@ -196,7 +196,7 @@ void Policies::refresh() {
 
 bool Policies::may_match(registry::Operation operation, const registry::Target& target) {
   refresh();
-  if (bindings_.empty() || !target.resource || is_exempt_from_admission(*target.resource))
+  if (bindings_.empty() || !target.resource || is_exempt_from_dynamic_admission(*target.resource))
     return false;
   return std::any_of(policies_.begin(), policies_.end(), [&](const auto& p) {
     return p.second->may_match(operation, target, registry_.catalog());
@@ -208,20 +208,20 @@ Result<std::vector<api::ObjectPtr>> Policies::parameters(const Policy& policy,
                                                          const Binding& binding,
                                                          const AdmissionRequest& request) const {
   std::vector<api::ObjectPtr> out;
-  if (policy.param_kind.empty() || binding.params.is_null()) {
+  if (policy.param_kind.empty() || binding.param_ref.is_null()) {
     out.push_back(nullptr);
     return out;
   }
-  SKIFF_TRY(const api::GroupVersion gv, api::GroupVersion::parse(policy.param_version));
+  SKIFF_TRY(const api::GroupVersion gv, api::GroupVersion::parse(policy.param_api_version));
   const api::ResourcePtr resource =
       registry_.catalog().find_kind(gv.group, gv.version, policy.param_kind);
   if (!resource) {
     return Error{Code::internal,
                  "failed to configure policy: failed to find resource referenced by "
                  "paramKind: '" +
-                     policy.param_version + ", Kind=" + policy.param_kind + "'"};
+                     policy.param_api_version + ", Kind=" + policy.param_kind + "'"};
   }
-  const admissionregistrationv1::ParamRef ref(binding.params);
+  const admissionregistrationv1::ParamRef ref(binding.param_ref);
   std::string ns = ref.namespace_();
   if (ns.empty() && resource->namespaced) ns = request.target->ns;
   if (ns.empty() == resource->namespaced) {
@@ -266,8 +266,8 @@ Result<std::vector<Policies::BoundPolicy>> Policies::matching_policies(
   std::vector<BoundPolicy> out;
   for (const auto& [policy_key, policy] : policies_) {
     if (policy->mutating != mutating) continue;
-    const api::ResourcePtr requested = policy->matched_resource(registry_, request);
-    if (!requested) continue;
+    const api::ResourcePtr matched = policy->matched_resource(registry_, request);
+    if (!matched) continue;
     for (const auto& [binding_key, binding] : bindings_) {
       if (binding->mutating != mutating || binding->policy != policy->name) continue;
       if (!binding->matched_resource(registry_, request)) continue;
@@ -275,7 +275,7 @@ Result<std::vector<Policies::BoundPolicy>> Policies::matching_policies(
       if (!params && policy->fails_closed)
         return BoundPolicy{policy, binding}.denial(request, Code::invalid, params.error().message);
       if (!params) continue;
-      for (const api::ObjectPtr& p : *params) out.push_back({policy, binding, requested, p});
+      for (const api::ObjectPtr& p : *params) out.push_back({policy, binding, matched, p});
     }
   }
   return out;
@@ -309,14 +309,14 @@ Task<Result<bool>> Policies::apply_mutations(const BoundPolicy* bound,
 
 Task<Result<void>> Policies::mutate(const AdmissionRequest* request, ReinvocationState* rounds) {
   if (!request->object) co_return Result<void>();
-  SKIFF_CO_TRY(const std::vector<BoundPolicy> all, matching_policies(*request, true));
+  SKIFF_CO_TRY(const std::vector<BoundPolicy> matching, matching_policies(*request, true));
   AdmissionPacer pacer(registry_.pacer());
-  for (const BoundPolicy& bound : all) {
+  for (const BoundPolicy& bound : matching) {
     const std::string id = bound.description() + (bound.params ? bound.params->uid() : "");
     if (!rounds->should_run(id)) continue;
     co_await pacer.account_copies(request);
     SKIFF_CO_TRY(VersionedAttributes versioned,
-                 co_await converter_.versioned_attributes(bound.requested_resource, request));
+                 co_await converter_.versioned_attributes(bound.resource, request));
     const Value before = versioned.object;
     RequestExpressions expressions(registry_, authorizer_, versioned, *request, pacer);
     const Result<bool> applied = co_await apply_mutations(&bound, &versioned, &expressions);
@@ -410,15 +410,14 @@ Task<void> Policies::run_validations(const BoundPolicy* bound, RequestExpression
 }
 
 Task<Result<void>> Policies::validate(const AdmissionRequest* request) {
-  SKIFF_CO_TRY(const std::vector<BoundPolicy> all, matching_policies(*request, false));
+  SKIFF_CO_TRY(const std::vector<BoundPolicy> matching, matching_policies(*request, false));
   PolicyDecisions decisions{*request};
   VersionedAttributes versioned;
   AdmissionPacer pacer(registry_.pacer());
-  for (const BoundPolicy& bound : all) {
-    if (versioned.requested_resource.get() != bound.requested_resource.get()) {
+  for (const BoundPolicy& bound : matching) {
+    if (versioned.resource.get() != bound.resource.get()) {
       co_await pacer.account_copies(request);
-      SKIFF_CO_TRY(versioned,
-                   co_await converter_.versioned_attributes(bound.requested_resource, request));
+      SKIFF_CO_TRY(versioned, co_await converter_.versioned_attributes(bound.resource, request));
     }
     RequestExpressions expressions(registry_, authorizer_, versioned, *request, pacer);
     co_await run_validations(&bound, &expressions, &decisions);

@@ -43,7 +43,7 @@ class Policies {
     bool mutating = false;
     bool fails_closed = true;
     bool reinvoke_if_needed = false;
-    std::string param_version;  // apiVersion and kind of parameters; empty: none
+    std::string param_api_version;  // apiVersion and kind of parameters; empty: none
     std::string param_kind;
     std::vector<api::cel::Program> conditions;
     std::vector<api::cel::Variable> variables;
@@ -55,14 +55,14 @@ class Policies {
     std::string name;
     std::string policy;
     bool mutating = false;
-    api::Value params;   // paramRef
+    api::Value param_ref;
     api::Value actions;  // validationActions
   };
   // A policy that matches a write, with one binding and one parameter object.
   struct BoundPolicy {
     std::shared_ptr<const Policy> policy;
     std::shared_ptr<const Binding> binding;
-    api::ResourcePtr requested_resource;
+    api::ResourcePtr resource;
     api::ObjectPtr params;
 
     std::string description() const;  // for error messages

@@ -31,7 +31,7 @@ WebhookPtr compile(admissionregistrationv1::MutatingWebhook hook,
   out->supports_dry_run = effects == admissionregistrationv1::SideEffectClass::kNone ||
                           effects == admissionregistrationv1::SideEffectClass::kNoneOnDryRun;
   out->timeout = std::chrono::seconds(hook.has_timeout_seconds() ? hook.timeout_seconds() : 10);
-  out->client = hook.client_config().json();
+  out->client_config = hook.client_config().json();
   out->review_version = review_version(hook.admission_review_versions().json());
   for (const auto c : hook.match_conditions()) {
     auto program = api::cel::Program::compile(c.expression(),
@@ -63,7 +63,7 @@ void WebhookRules::refresh() {
 
 bool WebhookRules::may_match(Operation operation, const registry::Target& target) {
   refresh();
-  if (by_key_.empty() || !target.resource || is_exempt_from_admission(*target.resource))
+  if (by_key_.empty() || !target.resource || is_exempt_from_dynamic_admission(*target.resource))
     return false;
   for (const auto& [key, hooks] : by_key_) {
     for (const WebhookPtr& hook : hooks) {

@@ -20,7 +20,7 @@ struct Webhook : WriteMatcher {
   bool reinvoke_if_needed = false;  // reinvocationPolicy IfNeeded
   bool supports_dry_run = false;    // has no side effects on dry runs
   Duration timeout = std::chrono::seconds(10);
-  api::Value client;  // clientConfig
+  api::Value client_config;
   std::string review_version;
   std::vector<api::cel::Program> conditions;
 };

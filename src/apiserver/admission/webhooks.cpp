@@ -104,7 +104,7 @@ Value review_of(const Webhook& hook, const VersionedAttributes& versioned,
   Value out;
   const auto review = api::edit<AdmissionReview>(out);
   review.set_kind(kReview).set_api_version("admission.k8s.io/" + hook.review_version);
-  const Value attributes = request_document(*versioned.requested_resource, request);
+  const Value attributes = request_document(*versioned.resource, request);
   review.set_request(admissionv1::AdmissionRequest(attributes));
   review.request().set_uid(uid).set_object(as_sent(versioned.object));
   review.request().set_old_object(as_sent(versioned.old));
@@ -142,16 +142,15 @@ struct Webhooks::WebhookCall {
 Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
   const Webhook& hook = *call->hook;
   const AdmissionRequest& request = *call->request;
-  const api::ResourcePtr requested_resource = hook.matched_resource(registry_, request);
-  if (!requested_resource) co_return Result<void>();
+  const api::ResourcePtr resource = hook.matched_resource(registry_, request);
+  if (!resource) co_return Result<void>();
   if (client_.isolated()) {
     request.context->warn("this fork has skipped the admission webhook \"" + hook.name + "\"");
     co_return Result<void>();
   }
   AdmissionPacer pacer(registry_.pacer());
   co_await pacer.account_copies(&request);
-  SKIFF_CO_TRY(call->versioned,
-               co_await converter_.versioned_attributes(requested_resource, &request));
+  SKIFF_CO_TRY(call->versioned, co_await converter_.versioned_attributes(resource, &request));
   if (!hook.conditions.empty()) {
     RequestExpressions expressions(registry_, authorizer_, call->versioned, request, pacer);
     const auto matches = co_await expressions.all_match(&hook.conditions);
@@ -167,7 +166,8 @@ Task<Result<void>> Webhooks::call_webhook(WebhookCall* call) {
   call->called = true;
   const std::string uid = env_.random->uuid();
   Value review = review_of(hook, call->versioned, request, uid);
-  Result<Value> response = co_await client_.call(hook.client, std::move(review), hook.timeout);
+  Result<Value> response =
+      co_await client_.call(hook.client_config, std::move(review), hook.timeout);
   if (response) response = response_in(AdmissionReview(*response), hook, uid, call->mutating);
   if (!response) {
     if (hook.fails_closed) co_return webhook_failure(hook, response.error().message);
@@ -231,8 +231,8 @@ Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, Reinvocatio
   co_return Result<void>();
 }
 
-Task<void> Webhooks::call_into(WebhookCall* request, Result<void>* result) {
-  auto pending_call = contain(env_, "apiserver", request->hook->name, call_webhook(request));
+Task<void> Webhooks::call_into(WebhookCall* call, Result<void>* result) {
+  auto pending_call = contain(env_, "apiserver", call->hook->name, call_webhook(call));
   *result = co_await std::move(pending_call);
 }
 

@@ -29,9 +29,9 @@ class Webhooks {
 
  private:
   struct WebhookCall;
-  Task<Result<void>> call_webhook(WebhookCall* request);
-  Task<void> call_into(WebhookCall* request, Result<void>* result);
-  Task<Result<void>> apply_response_patch(WebhookCall* request);
+  Task<Result<void>> call_webhook(WebhookCall* call);
+  Task<void> call_into(WebhookCall* call, Result<void>* result);
+  Task<Result<void>> apply_response_patch(WebhookCall* call);
 
   Env env_;
   registry::Registry& registry_;

@@ -45,7 +45,7 @@ bool resource_matches(std::string_view rule, std::string_view plural, std::strin
 
 }  // namespace
 
-bool is_exempt_from_admission(const api::Resource& r) {
+bool is_exempt_from_dynamic_admission(const api::Resource& r) {
   return r.group == "admissionregistration.k8s.io" || r.group == "authentication.k8s.io" ||
          r.group == "authorization.k8s.io";
 }
@@ -124,9 +124,9 @@ api::ResourcePtr WriteMatcher::matched_resource(registry::Registry& registry,
     return first_match(list, request.operation, *request.target, &request.name(),
                        registry.catalog());
   };
-  api::ResourcePtr requested = match(rules);
-  if (!requested || match(excluded) || !selects(registry, request)) return {};
-  return requested;
+  api::ResourcePtr matched = match(rules);
+  if (!matched || match(excluded) || !selects(registry, request)) return {};
+  return matched;
 }
 
 bool WriteMatcher::selects(registry::Registry& registry,

@@ -59,8 +59,8 @@ struct WriteMatcher {
   bool selects(registry::Registry& registry, const registry::AdmissionRequest& request) const;
 };
 
-// Returns true for resources exempt from admission, so that an administrator cannot be locked out
-// of repairing it.
-bool is_exempt_from_admission(const api::Resource& resource);
+// Webhooks and policies skip these resources, so that an administrator cannot be locked out of
+// repairing them.
+bool is_exempt_from_dynamic_admission(const api::Resource& resource);
 
 }  // namespace skiff::apiserver

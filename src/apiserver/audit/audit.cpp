@@ -135,7 +135,7 @@ AuditEntry::AuditEntry(Audit& audit, AuditPolicy::AuditDecision decision,
       decision.level >= AuditLevel::request && audited.info->is_resource && !request.body.empty();
 }
 
-Task<void> AuditEntry::capture_request(const http::Request* request, std::string flow) {
+Task<void> AuditEntry::capture_request(const http::Request* request, std::string user_name) {
   if (!has_request_object_) co_return;
   Value object;
   std::function<Result<void>()> parse = [&] {
@@ -144,7 +144,7 @@ Task<void> AuditEntry::capture_request(const http::Request* request, std::string
   };
   Result<void> parsed;
   if (is_large_body(request->body)) {
-    Task<Result<void>> parsing = run_offloading(registry::tenant_of(flow), std::move(parse));
+    Task<Result<void>> parsing = run_offloading(registry::tenant_of(user_name), std::move(parse));
     parsed = co_await std::move(parsing);
   } else {
     parsed = parse();

@@ -30,7 +30,7 @@ class AuditEntry {
 
   void received();
   // Records the request body if the level asks for it. A large one is parsed on a worker thread.
-  Task<void> capture_request(const http::Request* request, std::string flow);
+  Task<void> capture_request(const http::Request* request, std::string user_name);
   registry::AuditAnnotations& annotations() noexcept { return annotations_; }
   // Records the response header and, if `with_body`, the body.
   void responded(const http::Response& response, bool with_body);

@@ -159,9 +159,9 @@ Result<AuditPolicy> AuditPolicy::parse(const Value& document) {
 
 bool AuditPolicy::Rule::matches(const registry::User& user, const RequestInfo& r) const {
   if (!users.empty() && !has(users, user.name)) return false;
-  const bool grouped = std::any_of(user.groups.begin(), user.groups.end(),
-                                   [&](const std::string& g) { return has(groups, g); });
-  if (!groups.empty() && !grouped) return false;
+  const bool in_group = std::any_of(user.groups.begin(), user.groups.end(),
+                                    [&](const std::string& g) { return has(groups, g); });
+  if (!groups.empty() && !in_group) return false;
   if (!verbs.empty() && !has(verbs, r.verb)) return false;
   if (!urls.empty()) return !r.is_resource && url_matches(urls, r.path);
   if (resources.empty() && namespaces.empty()) return true;

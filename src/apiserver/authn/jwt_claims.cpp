@@ -102,7 +102,7 @@ Result<std::vector<ClaimRules::Rule>> ClaimRules::parse_rules(const Value& rules
 }
 
 // Anyone can claim an unverified email address.
-static Result<void> require_email_verified(const Value& document) {
+static Result<void> check_email_verified_is_used(const Value& document) {
   const std::string& text =
       api::configv1::JWTAuthenticator(document).claim_mappings().username().expression();
   const bool uses = text.find("claims.email") != std::string::npos;
@@ -123,7 +123,7 @@ Result<ClaimRules> ClaimRules::parse(const Value& document) {
   }
   SKIFF_TRY(out.groups_, Mapping::parse(mappings.groups().json(), "claimMappings.groups"));
   SKIFF_TRY(out.uid_, Mapping::parse(mappings.uid().json(), "claimMappings.uid"));
-  SKIFF_CHECK(require_email_verified(document));
+  SKIFF_CHECK(check_email_verified_is_used(document));
   for (const auto extra : mappings.extra()) {
     const std::string& key = extra.key();
     const std::string field = "claimMappings.extra[" + key + "]";

@@ -194,10 +194,10 @@ Task<Result<void>> JwtIssuer::fetch() {
     co_return Error{Code::invalid, "the discovery document has a different issuer: \"" +
                                        document["issuer"].as_string() + "\""};
   }
-  std::string keys = document["jwks_uri"].as_string();
-  if (!keys.starts_with("https://"))
+  std::string jwks_uri = document["jwks_uri"].as_string();
+  if (!jwks_uri.starts_with("https://"))
     co_return Error{Code::invalid, "jwks_uri is not an https:// URL"};
-  SKIFF_CO_TRY(const Value set, co_await get(std::move(keys)));
+  SKIFF_CO_TRY(const Value set, co_await get(std::move(jwks_uri)));
   SKIFF_CO_TRY(keys_, parse_key_set(api::to_json(set)));
   co_return Result<void>();
 }

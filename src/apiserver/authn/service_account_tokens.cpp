@@ -11,7 +11,7 @@ namespace {
 
 using api::Value;
 
-constexpr std::string_view kSubject = "system:serviceaccount:";
+constexpr std::string_view kSubjectPrefix = "system:serviceaccount:";
 // Allowed clock skew in seconds.
 constexpr std::int64_t kLeeway = 10;
 // Upstream's extended expiration: tokens that kubelets request (3607 s) are valid for a year, so
@@ -45,7 +45,7 @@ void add_extra(User& user, std::string_view key, const std::string& value) {
 // Fails unless the subject names the ServiceAccount of `out`.
 Result<void> set_user(const Value& claims, ServiceAccountTokens::Verified& out) {
   if (out.ns.empty() || out.name.empty() ||
-      claims["sub"].as_string() != std::string(kSubject) + out.ns + ":" + out.name) {
+      claims["sub"].as_string() != std::string(kSubjectPrefix) + out.ns + ":" + out.name) {
     return token_error("the token does not identify a service account");
   }
   out.user.name = claims["sub"].as_string();
@@ -107,19 +107,20 @@ Result<registry::IssuedToken> ServiceAccountTokens::issue(
                       out.audiences == state_->options.audiences;
   if (extend) lifetime = kExtendedSeconds;
 
-  Value bound = Value::object({{"namespace", claims.ns}});
+  Value private_claims = Value::object({{"namespace", claims.ns}});
   if (!claims.node_name.empty()) {
-    bound.set("node", reference(claims.node_name, claims.node_uid));
+    private_claims.set("node", reference(claims.node_name, claims.node_uid));
   }
-  if (claims.bound_kind == "Pod") bound.set("pod", reference(claims.bound_name, claims.bound_uid));
+  if (claims.bound_kind == "Pod")
+    private_claims.set("pod", reference(claims.bound_name, claims.bound_uid));
   if (claims.bound_kind == "Secret") {
-    bound.set("secret", reference(claims.bound_name, claims.bound_uid));
+    private_claims.set("secret", reference(claims.bound_name, claims.bound_uid));
   }
   if (claims.bound_kind == "Node") {
-    bound.set("node", reference(claims.bound_name, claims.bound_uid));
+    private_claims.set("node", reference(claims.bound_name, claims.bound_uid));
   }
-  bound.set("serviceaccount", reference(claims.name, claims.uid));
-  if (extend) bound.set("warnafter", seconds(out.expires));
+  private_claims.set("serviceaccount", reference(claims.name, claims.uid));
+  if (extend) private_claims.set("warnafter", seconds(out.expires));
 
   Value aud = Value::array();
   for (const std::string& a : out.audiences) aud.push_back(a);
@@ -128,9 +129,9 @@ Result<registry::IssuedToken> ServiceAccountTokens::issue(
                                  {"iat", seconds(now)},
                                  {"iss", state_->options.issuer},
                                  {"jti", state_->env.random->uuid()}});
-  payload.set("kubernetes.io", std::move(bound));
+  payload.set("kubernetes.io", std::move(private_claims));
   payload.set("nbf", seconds(now));
-  payload.set("sub", std::string(kSubject) + claims.ns + ":" + claims.name);
+  payload.set("sub", std::string(kSubjectPrefix) + claims.ns + ":" + claims.name);
   out.token = pki::sign_token(state_->options.signing_key, api::to_json(payload));
   return out;
 }
@@ -158,24 +159,24 @@ Result<ServiceAccountTokens::Verified> ServiceAccountTokens::verify(
     if (accepted.contains(a)) out.audiences.push_back(a);
   }
   if (out.audiences.empty()) return token_error("token audiences do not match this server");
-  const Value& bound = claims["kubernetes.io"];
-  out.ns = bound["namespace"].as_string();
-  out.name = bound["serviceaccount"]["name"].as_string();
-  out.uid = bound["serviceaccount"]["uid"].as_string();
+  const Value& private_claims = claims["kubernetes.io"];
+  out.ns = private_claims["namespace"].as_string();
+  out.name = private_claims["serviceaccount"]["name"].as_string();
+  out.uid = private_claims["serviceaccount"]["uid"].as_string();
   SKIFF_CHECK(set_user(claims, out));
   for (const auto& [kind, member] :
        {std::pair("Pod", "pod"), std::pair("Secret", "secret"), std::pair("Node", "node")}) {
-    if (!out.bound_kind.empty() || !bound.has(member)) continue;
+    if (!out.bound_kind.empty() || !private_claims.has(member)) continue;
     out.bound_kind = kind;
-    out.bound_name = bound[member]["name"].as_string();
-    out.bound_uid = bound[member]["uid"].as_string();
+    out.bound_name = private_claims[member]["name"].as_string();
+    out.bound_uid = private_claims[member]["uid"].as_string();
   }
   add_extra(out.user, "credential-id",
             claims["jti"].is_string() ? "JTI=" + claims["jti"].as_string() : "");
-  add_extra(out.user, "node-name", bound["node"]["name"].as_string());
-  add_extra(out.user, "node-uid", bound["node"]["uid"].as_string());
-  add_extra(out.user, "pod-name", bound["pod"]["name"].as_string());
-  add_extra(out.user, "pod-uid", bound["pod"]["uid"].as_string());
+  add_extra(out.user, "node-name", private_claims["node"]["name"].as_string());
+  add_extra(out.user, "node-uid", private_claims["node"]["uid"].as_string());
+  add_extra(out.user, "pod-name", private_claims["pod"]["name"].as_string());
+  add_extra(out.user, "pod-uid", private_claims["pod"]["uid"].as_string());
   return out;
 }
 

@@ -18,7 +18,7 @@ using api::Value;
 constexpr std::size_t kMaxResponse = 1U << 20U;
 constexpr std::size_t kMaxKey = 10'000;  // decisions for longer requests are not cached
 
-// Posts `document` to the webhook, and retries once if there is no response.
+// Posts `document` to the webhook, and retries once if there is no response or a server error.
 Task<Result<Value>> post(KubeconfigWebhook* client, Value document, Duration timeout) {
   Error reason;
   const std::string body = api::to_json(document);
@@ -64,7 +64,7 @@ void add_selectors(const Attributes& a, api::Editor<authorizationv1::ResourceAtt
   }
 }
 
-Value review_request(const registry::User& user, const Attributes& a) {
+Value review_spec(const registry::User& user, const Attributes& a) {
   Value out;
   const auto spec = api::edit<authorizationv1::SubjectAccessReviewSpec>(out);
   if (a.is_resource) {
@@ -149,14 +149,14 @@ Task<Result<Value>> AccessWebhook::call_webhook(Value spec) {
 
 std::optional<Authorization> AccessWebhook::decide_locally(const User& user,
                                                            const Attributes& a) const {
-  const Value spec = review_request(user, a);
+  const Value spec = review_spec(user, a);
   if (const auto decided = precheck(spec)) return Authorization{*decided, ""};
   if (const auto* known = cache_.find(api::to_json(spec), env_.clock->now())) return *known;
   return std::nullopt;
 }
 
 Task<Authorization> AccessWebhook::call(const User* user, const Attributes* a) {
-  Value spec = review_request(*user, *a);
+  Value spec = review_spec(*user, *a);
   const std::string key = api::to_json(spec);
   Authorization result;
   const auto response = co_await call_webhook(std::move(spec));

@@ -98,10 +98,10 @@ NodeAuthorizer::NodeReferences& NodeAuthorizer::refresh(const std::string& node)
   return uses;
 }
 
-bool NodeAuthorizer::uses(const std::string& node, std::string_view kind, const std::string& ns,
+bool NodeAuthorizer::uses(const std::string& node, std::string_view resource, const std::string& ns,
                           const std::string& name) {
   if (name.empty()) return false;
-  return refresh(node).count.contains(std::string(kind) + "/" + ns + "/" + name);
+  return refresh(node).count.contains(std::string(resource) + "/" + ns + "/" + name);
 }
 
 bool NodeAuthorizer::may_access_pod(const std::string& node, const Attributes& a) const {
@@ -151,30 +151,30 @@ bool NodeAuthorizer::is_volume_secret(const std::string& node, const std::string
 }
 
 bool NodeAuthorizer::is_related_in_core_group(const std::string& node, const Attributes& a) {
-  const std::string& kind = a.resource;
-  if (kind == "pods") return may_access_pod(node, a);
+  const std::string& resource = a.resource;
+  if (resource == "pods") return may_access_pod(node, a);
   // Every node needs routes to all others.
-  if (kind == "nodes") return is_read(a) || a.verb == "create" || a.name == node;
-  if (kind == "persistentvolumes") return may_access_volume(node, a);
-  const auto allows = [&](const NodeReadRule& rule) { return rule(kind, a.ns, a.name); };
-  if (kind == "secrets") {
-    return uses(node, kind, a.ns, a.name) || is_volume_secret(node, a.ns, a.name) ||
+  if (resource == "nodes") return is_read(a) || a.verb == "create" || a.name == node;
+  if (resource == "persistentvolumes") return may_access_volume(node, a);
+  const auto allows = [&](const NodeReadRule& rule) { return rule(resource, a.ns, a.name); };
+  if (resource == "secrets") {
+    return uses(node, resource, a.ns, a.name) || is_volume_secret(node, a.ns, a.name) ||
            std::ranges::any_of(read_rules_, allows);
   }
   // Configures each node's DNS server.
-  if (kind == "configmaps" && a.ns == "kube-system" && a.name == "kube-dns") return is_read(a);
-  if (kind == "configmaps") {
-    return uses(node, kind, a.ns, a.name) ||
+  if (resource == "configmaps" && a.ns == "kube-system" && a.name == "kube-dns") return is_read(a);
+  if (resource == "configmaps") {
+    return uses(node, resource, a.ns, a.name) ||
            (is_read(a) && std::ranges::any_of(read_rules_, allows));
   }
-  if (kind == "serviceaccounts" || kind == "persistentvolumeclaims") {
-    return uses(node, kind, a.ns, a.name);
+  if (resource == "serviceaccounts" || resource == "persistentvolumeclaims") {
+    return uses(node, resource, a.ns, a.name);
   }
   return true;
 }
 
 bool NodeAuthorizer::is_related(const std::string& node, const Attributes& a) {
-  const std::string& kind = a.resource;
+  const std::string& resource = a.resource;
   if (a.group.empty()) return is_related_in_core_group(node, a);
   if (a.group == "coordination.k8s.io") {
     // Unread changes keep old versions of pods in memory, so read them with every heartbeat.
@@ -183,23 +183,23 @@ bool NodeAuthorizer::is_related(const std::string& node, const Attributes& a) {
            (a.name == node || (a.name.empty() && a.verb == "create"));
   }
   if (a.group == "storage.k8s.io") {
-    if (kind == "csinodes") return a.name == node || a.verb == "create";
-    if (kind != "volumeattachments") return is_read(a);
-    const api::ObjectPtr attachment = find_object(store_, a.group, kind, "", a.name);
+    if (resource == "csinodes") return a.name == node || a.verb == "create";
+    if (resource != "volumeattachments") return is_read(a);
+    const api::ObjectPtr attachment = find_object(store_, a.group, resource, "", a.name);
     return attachment && is_read(a) &&
            api::storagev1::VolumeAttachment(attachment->root()).spec().node_name() == node;
   }
-  if (a.group == "certificates.k8s.io" && kind == "podcertificaterequests") {
+  if (a.group == "certificates.k8s.io" && resource == "podcertificaterequests") {
     if (a.verb != "get") return a.verb == "create" || a.node_name == node;
     // A request that does not exist is allowed, so that the response is NotFound.
-    const api::ObjectPtr request = find_object(store_, a.group, kind, a.ns, a.name);
+    const api::ObjectPtr request = find_object(store_, a.group, resource, a.ns, a.name);
     return !request ||
            api::certificatesv1::PodCertificateRequest(request->root()).spec().node_name() == node;
   }
   if (a.group == "resource.k8s.io") {
-    if (kind == "resourceclaims") return is_read(a) && uses(node, kind, a.ns, a.name);
+    if (resource == "resourceclaims") return is_read(a) && uses(node, resource, a.ns, a.name);
     if (a.node_name == node) return true;
-    const api::ObjectPtr slice = find_object(store_, a.group, kind, "", a.name);
+    const api::ObjectPtr slice = find_object(store_, a.group, resource, "", a.name);
     return slice && api::resourcev1::ResourceSlice(slice->root()).spec().node_name() == node;
   }
   return true;

@@ -1,7 +1,7 @@
 // The Node authorizer limits a node to its own Node, its pods and the objects they use, so that a
 // stolen node certificate grants nothing more.
 //
-// The system:node role determines the kinds, and this determines the objects. Source: "Using Node
+// The system:node role determines the resources, and this the objects. Source: "Using Node
 // Authorization" and the NodeRestriction admission plugin in the Kubernetes documentation; KEP-4601
 // for reading pods.
 #pragma once
@@ -31,7 +31,7 @@ class NodeAuthorizer {
   // Returns the node name if `user` is a node, else "".
   static std::string node_of(const registry::User& user);
 
-  // Returns true if the requested object is related to `node`. A role must already allow the kind.
+  // Returns true if the requested object is related to `node`. The role must already allow `a`.
   bool is_related(const std::string& node, const Attributes& a);
 
   // Checks that `node` may make this change. `is_server_node` means that it is this server's own
@@ -51,7 +51,7 @@ class NodeAuthorizer {
   NodeReferences& refresh(const std::string& node);
   void reload(const std::string& node, NodeReferences& uses);
   static void apply(NodeReferences& uses, const store::Item& pod, bool erased);
-  bool uses(const std::string& node, std::string_view kind, const std::string& ns,
+  bool uses(const std::string& node, std::string_view resource, const std::string& ns,
             const std::string& name);
   bool may_access_pod(const std::string& node, const Attributes& a) const;
   bool has_network_policies() const;

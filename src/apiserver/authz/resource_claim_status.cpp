@@ -69,8 +69,8 @@ std::set<std::string> changed_drivers(DeviceStatuses now, DeviceStatuses before)
 }  // namespace
 
 Result<void> admit_claim_status(AccessChecks& checks, const registry::AdmissionRequest& request) {
-  const api::Resource& kind = *request.resource;
-  const bool applies = kind.is("resource.k8s.io", "resourceclaims") && request.old &&
+  const api::Resource& resource = *request.resource;
+  const bool applies = resource.is("resource.k8s.io", "resourceclaims") && request.old &&
                        request.object && request.target->subresource == "status";
   if (!applies || !api::feature_enabled("DRAResourceClaimGranularStatusAuthorization")) return {};
   const User& user = *request.context->user;
@@ -103,7 +103,7 @@ Result<void> admit_claim_status(AccessChecks& checks, const registry::AdmissionR
     }
   }
   if (errors.empty()) return {};
-  return errors.to_error(kind.group, kind.kind, request.target->name);
+  return errors.to_error(resource.group, resource.kind, request.target->name);
 }
 
 }  // namespace skiff::apiserver

@@ -55,9 +55,9 @@ RequestInfo parse_request(const http::Request& request) {
     ++at;
   }
   // namespaces/NS/RESOURCE/..., but namespaces/NAME and its own subresources are that resource.
-  const bool below = parts.size() > at + 2 && parts[at] == "namespaces" &&
-                     parts[at + 2] != "status" && parts[at + 2] != "finalize";
-  if (below) {
+  const bool in_namespace = parts.size() > at + 2 && parts[at] == "namespaces" &&
+                            parts[at + 2] != "status" && parts[at + 2] != "finalize";
+  if (in_namespace) {
     info.ns = parts[at + 1];
     at += 2;
   }

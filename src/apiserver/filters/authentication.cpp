@@ -71,7 +71,7 @@ http::Authentication AuthenticationFilter::check_header(const http::Request& hea
   if (!access_) return failed;
   Access::State& external = access_->state();
   if (external.token_cache.find(token, env_.clock->now()) != nullptr) return succeeded;
-  return external.issuers.empty() && !external.tokens ? failed : unknown;
+  return external.issuers.empty() && !external.token_webhook ? failed : unknown;
 }
 
 std::string AuthenticationFilter::tenant_of(const http::Request& header) {

@@ -9,7 +9,7 @@ namespace skiff::apiserver {
 // Moves a bearer token from Sec-WebSocket-Protocol to the Authorization header.
 void take_token_from_protocols(http::Headers& headers);
 
-// `access` is null if no external authenticator is configured.
+// `access` holds the external authenticators, and may be null.
 class AuthenticationFilter {
  public:
   AuthenticationFilter(Env env, Authenticator& authenticator, Access* access)

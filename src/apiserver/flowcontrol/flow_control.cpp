@@ -186,9 +186,9 @@ void FlowControl::rebuild() {
   std::sort(schemas.begin(), schemas.end(), [](const FlowSchema& a, const FlowSchema& b) {
     return a.precedence == b.precedence ? a.name < b.name : a.precedence < b.precedence;
   });
-  FlowSchema last;
-  last.name = last.level = kCatchAll;
-  schemas.push_back(std::move(last));
+  FlowSchema catch_all;
+  catch_all.name = catch_all.level = kCatchAll;
+  schemas.push_back(std::move(catch_all));
   schemas_.clear();
   for (FlowSchema& rules : schemas) {
     // Those whose level does not exist match nothing.

@@ -55,7 +55,7 @@ class Seats {
 
  private:
   int total_ = 0;
-  int reserved_ = 0;  // sum over levels of max(used, guaranteed)
+  int reserved_ = 0;  // sum over levels of max(in_use, guaranteed)
 };
 
 class FlowControl {

@@ -34,9 +34,9 @@ http::Query kubelet_query(const http::Query& q, std::string_view subresource) {
 Value options_document(const Context& c) {
   const http::Query& q = c.request.query;
   const std::string& sub = c.info.subresource;
-  const api::Subresource& kind = *c.resource->subresource(sub);
+  const api::Subresource& subresource = *c.resource->subresource(sub);
   Value out;
-  api::edit<api::metav1::TypeMeta>(out).set_kind(kind.kind).set_api_version("v1");
+  api::edit<api::metav1::TypeMeta>(out).set_kind(subresource.kind).set_api_version("v1");
   if (sub == "proxy") return out;
   if (sub == "portforward") {
     const auto ports = api::edit<api::admissionv1::PodPortForwardOptions>(out).ports();

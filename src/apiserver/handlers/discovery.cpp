@@ -260,10 +260,10 @@ void Discovery::refresh() {
                     : default_priority(*r);
     find_or_add_version(all, r->group, r->version, priority).resources.push_back(r.get());
   }
-  for (const ApiServicePtr& other : aggregator_.remotes()) {
-    const std::pair priority(other->group_priority, other->version_priority);
-    find_or_add_version(all, other->group, other->version, priority).remote =
-        remote_.version(*other);
+  for (const ApiServicePtr& remote_service : aggregator_.remotes()) {
+    const std::pair priority(remote_service->group_priority, remote_service->version_priority);
+    find_or_add_version(all, remote_service->group, remote_service->version, priority).remote =
+        remote_.version(*remote_service);
   }
   sort(all);
   const auto add = [](auto& into, std::string path, const Value& doc) {

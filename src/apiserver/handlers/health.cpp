@@ -26,8 +26,8 @@ Task<void> HealthHandler::read_store() {
 }
 
 std::vector<std::pair<std::string, Result<void>>> HealthHandler::run_checks(
-    std::string_view kind) const {
-  const bool live = kind == "livez";
+    std::string_view endpoint) const {
+  const bool live = endpoint == "livez";
   std::vector<std::pair<std::string, Result<void>>> results;
   results.emplace_back("ping", Result<void>());
   const auto failing = store_.append_error();
@@ -50,18 +50,18 @@ Task<std::string> HealthHandler::slis() {
   std::string out =
       "# HELP kubernetes_healthcheck 1 if the health check passes, else 0.\n"
       "# TYPE kubernetes_healthcheck gauge\n";
-  for (const char* kind : {"healthz", "livez", "readyz"}) {
-    for (const auto& [name, result] : run_checks(kind)) {
-      out += fmt::format("kubernetes_healthcheck{{name=\"{}\",type=\"{}\"}} {}\n", name, kind,
+  for (const char* endpoint : {"healthz", "livez", "readyz"}) {
+    for (const auto& [name, result] : run_checks(endpoint)) {
+      out += fmt::format("kubernetes_healthcheck{{name=\"{}\",type=\"{}\"}} {}\n", name, endpoint,
                          result ? 1 : 0);
     }
   }
   co_return out;
 }
 
-Task<http::Response> HealthHandler::serve(const Context* c, std::string_view kind) {
-  if (kind != "livez") co_await read_store();
-  auto results = run_checks(kind);
+Task<http::Response> HealthHandler::serve(const Context* c, std::string_view endpoint) {
+  if (endpoint != "livez") co_await read_store();
+  auto results = run_checks(endpoint);
   // One check alone: /readyz/store. Existing probes know that one by upstream's name.
   std::string_view path = c->request.path;
   path.remove_prefix(1);
@@ -84,7 +84,7 @@ Task<http::Response> HealthHandler::serve(const Context* c, std::string_view kin
       ok = false;
     }
   }
-  const std::string summary = std::string(kind) + " check " + (ok ? "passed" : "failed") + "\n";
+  const std::string summary = std::string(endpoint) + " check " + (ok ? "passed" : "failed") + "\n";
   if (!ok) co_return http::Response::text(500, text + summary);
   co_return http::Response::text(200, c->request.query.has("verbose") ? text + summary : "ok");
 }

@@ -11,15 +11,15 @@ class HealthHandler {
   HealthHandler(Env env, store::Store& store, const std::vector<HealthCheck>& checks)
       : clock_(env.clock), store_(store), checks_(checks), reading_(env.executor) {}
 
-  // `kind` is "healthz", "livez" or "readyz".
-  Task<http::Response> serve(const Context* c, std::string_view kind);
+  // `endpoint` is "healthz", "livez" or "readyz".
+  Task<http::Response> serve(const Context* c, std::string_view endpoint);
   // /metrics/slis: the result of each check, in the Prometheus text format.
   Task<std::string> slis();
   void set_ready(bool ready) noexcept { ready_ = ready; }
 
  private:
   Task<void> read_store();
-  std::vector<std::pair<std::string, Result<void>>> run_checks(std::string_view kind) const;
+  std::vector<std::pair<std::string, Result<void>>> run_checks(std::string_view endpoint) const;
 
   Clock* clock_;
   store::Store& store_;

@@ -61,9 +61,9 @@ Task<Result<bool>> HistoryAccess::allows(const Context* c, store::Revision revis
     SKIFF_CO_TRY(recent, co_await std::move(idle));
   }
   auto finding = end_of_predecessors(a.ns, revision);
-  SKIFF_CO_TRY(const store::Revision predecessors, co_await std::move(finding));
-  if (recent && predecessors == 0) co_return true;
-  if (predecessors != 0) a.ns.clear();
+  SKIFF_CO_TRY(const store::Revision predecessors_end, co_await std::move(finding));
+  if (recent && predecessors_end == 0) co_return true;
+  if (predecessors_end != 0) a.ns.clear();
   if (recent) {
     const Authorization everywhere = co_await authorizer_.authorize(c->user.get(), &a);
     if (everywhere.allowed()) co_return true;

@@ -75,10 +75,10 @@ std::string openid_configuration(const ServiceAccountTokens& tokens) {
 
 // Returns "readyz" for /readyz and /readyz/CHECK, and so on; "" for other paths.
 std::string_view health_endpoint(std::string_view path) {
-  for (const std::string_view kind : {"healthz", "livez", "readyz"}) {
-    if (path.substr(1).starts_with(kind) &&
-        (path.size() == kind.size() + 1 || path[kind.size() + 1] == '/')) {
-      return kind;
+  for (const std::string_view endpoint : {"healthz", "livez", "readyz"}) {
+    if (path.substr(1).starts_with(endpoint) &&
+        (path.size() == endpoint.size() + 1 || path[endpoint.size() + 1] == '/')) {
+      return endpoint;
     }
   }
   return "";
@@ -123,8 +123,8 @@ Task<Result<http::Response>> NonResourceHandler::serve(Context* c) {
     co_return Error{Code::method_not_allowed,
                     "the server does not allow this method on the requested resource"};
   }
-  if (const std::string_view kind = health_endpoint(c->info.path); !kind.empty()) {
-    co_return co_await health_.serve(c, kind);
+  if (const std::string_view endpoint = health_endpoint(c->info.path); !endpoint.empty()) {
+    co_return co_await health_.serve(c, endpoint);
   }
   if (c->info.path == "/metrics/slis") {
     std::string text = co_await health_.slis();

@@ -14,7 +14,7 @@ namespace {
 using api::Value;
 using registry::ObjectPtr;
 
-// Older samples are fetched again.
+// Samples older than this are fetched again.
 constexpr Duration kCacheTtl = 5s;
 // Interval between the first two samples. A shorter one would be too noisy.
 constexpr Duration kInitialWindow = 1s;

@@ -290,13 +290,13 @@ Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
     Task<Result<http::Response>> responding = respond(c, std::move(*written));
     co_return co_await std::move(responding);
   }
-  registry::ListOptions selectors;
-  SKIFF_CO_TRY(selectors, read_options(c->request.query));
+  registry::ListOptions list_options;
+  SKIFF_CO_TRY(list_options, read_options(c->request.query));
   // The response contains the objects as they were listed.
-  if (const store::Revision past = registry::list_revision(selectors)) {
-    SKIFF_CO_CHECK(co_await history_access_.check_read(c, past, &selectors));
+  if (const store::Revision past = registry::list_revision(list_options)) {
+    SKIFF_CO_CHECK(co_await history_access_.check_read(c, past, &list_options));
   }
-  auto listing = co_await registry_.remove_collection(std::move(target), std::move(selectors),
+  auto listing = co_await registry_.remove_collection(std::move(target), std::move(list_options),
                                                       std::move(options), std::move(context));
   if (!listing) co_return listing.error();
   Task<Result<http::Buffers>> encoding = encode_response(c, format, std::move(*listing));

@@ -47,8 +47,9 @@ Task<void> Router::route(std::unique_ptr<Context> context, http::Exchange* excha
     if (c.info.path.starts_with(prefix)) return handler->handle(std::move(c.request), *exchange);
   }
   c.flow = flow_control_.classify(*c.user, c.info);
-  if (ApiServicePtr other = handlers_.aggregator_proxy.find_service(c.info)) {
-    return handlers_.aggregator_proxy.serve(std::move(context), exchange, std::move(other));
+  if (ApiServicePtr remote_service = handlers_.aggregator_proxy.find_service(c.info)) {
+    return handlers_.aggregator_proxy.serve(std::move(context), exchange,
+                                            std::move(remote_service));
   }
   if (c.info.is_resource) {
     c.resource = registry_.catalog().find(c.info.group, c.info.version, c.info.resource);

@@ -23,7 +23,7 @@ Value described_reference(Dialect dialect, std::string_view type, std::string_vi
   return out;
 }
 
-void add_header(Dialect dialect, Value& properties, std::string_view metadata) {
+void add_type_and_metadata(Dialect dialect, Value& properties, std::string_view metadata) {
   properties.set(
       "apiVersion",
       text_property(
@@ -64,12 +64,12 @@ void reduce_to_v2(Value& schema) {
   for_each_child(schema, reduce_to_v2);
 }
 
-void add_embedded_headers(Dialect dialect, Value& schema) {
-  for_each_child(schema, [&](Value& child) { add_embedded_headers(dialect, child); });
+void complete_embedded_resources(Dialect dialect, Value& schema) {
+  for_each_child(schema, [&](Value& child) { complete_embedded_resources(dialect, child); });
   if (!schema[kEmbedded].as_bool() ||
       (dialect == Dialect::v2 && schema[kPreserveUnknown].as_bool()))
     return;
-  add_header(dialect, schema.member("properties"), kObjectMeta);
+  add_type_and_metadata(dialect, schema.member("properties"), kObjectMeta);
   Value& required = schema.member("required");
   for (const std::string_view name : {"kind", "apiVersion"}) {
     const auto existing = required.items();
@@ -89,8 +89,8 @@ Value object_schema(Dialect dialect, const api::Resource& r) {
     out = Value::object({{"type", "object"}});  // listing any property would forbid all others
   } else {
     if (dialect == Dialect::v2) reduce_to_v2(out);
-    add_embedded_headers(dialect, out);
-    add_header(dialect, out.member("properties"), kObjectMeta);
+    complete_embedded_resources(dialect, out);
+    add_type_and_metadata(dialect, out.member("properties"), kObjectMeta);
   }
   out.set("x-kubernetes-group-version-kind", group_version_kind(r, r.kind));
   Value selectable = Value::array();
@@ -107,7 +107,7 @@ Value list_schema(Dialect dialect, const api::Resource& r) {
   Value items = Value::object({{"type", "array"}, {"items", reference(dialect, r.type->name)}});
   items.set("description", "List of " + std::string(r.plural) + ".");
   Value properties = Value::object();
-  add_header(dialect, properties, kListMeta);
+  add_type_and_metadata(dialect, properties, kListMeta);
   properties.set("items", std::move(items));
   Value out = Value::object({{"type", "object"}, {"required", Value::array({"items"})}});
   out.set("description", std::string(r.custom->list_kind) + " is a list of " + std::string(r.kind));

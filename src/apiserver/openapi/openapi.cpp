@@ -95,28 +95,28 @@ const std::string& OpenApi::digest() {
       catalog_.generation() + aggregator_.generation() + remote_.generation();
   if (generation_ == input_generation) return digest_;
   generation_ = input_generation;
-  std::string all = version_;
+  std::string input = version_;
   for (const api::Type* type : api::types()) {
-    all += type->name;
-    all += type->description;
+    input += type->name;
+    input += type->description;
     for (const api::Field& f : type->fields) {
-      all += f.name;
-      all += std::to_string(static_cast<int>(f.kind)) + std::to_string(int(f.required));
-      all += f.default_json;
-      all += f.merge_key;
-      all += f.description;
+      input += f.name;
+      input += std::to_string(static_cast<int>(f.kind)) + std::to_string(int(f.required));
+      input += f.default_json;
+      input += f.merge_key;
+      input += f.description;
     }
   }
   for (const api::ResourcePtr& r : catalog_.all()) {
-    all += r->plural;
-    all += std::to_string(r->verbs);
-    for (const api::Subresource& s : r->subresources) all += s.name;
-    if (r->custom) all += r->custom->spec_version;
+    input += r->plural;
+    input += std::to_string(r->verbs);
+    for (const api::Subresource& s : r->subresources) input += s.name;
+    if (r->custom) input += r->custom->spec_version;
   }
   for (const ApiServicePtr& other : aggregator_.remotes()) {
-    all += other->name + remote_.openapi_hash(*other);
+    input += other->name + remote_.openapi_hash(*other);
   }
-  digest_ = pki::sha256_hex(all);
+  digest_ = pki::sha256_hex(input);
   return digest_;
 }
 

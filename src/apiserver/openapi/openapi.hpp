@@ -1,6 +1,5 @@
 // OpenAPI v2 (one document) and v3 (one per group-version, KEP-2896), generated from the catalog on
-// request. Nothing is cached here: clients cache by hash, and generating a document takes
-// milliseconds.
+// request. The documents are not cached here, because clients cache them by hash.
 #pragma once
 
 #include <optional>

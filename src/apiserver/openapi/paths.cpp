@@ -273,11 +273,11 @@ Value operation(Dialect dialect, const api::Resource& r, const Operation& op,
                             : Value::array({"application/json", "application/yaml"}));
   }
   out.set("x-kubernetes-action", op.action);
-  const bool own = !sub || sub->version.empty();
+  const bool inherits_version = !sub || sub->version.empty();
   out.set("x-kubernetes-group-version-kind",
-          Value::object({{"group", own ? r.group : sub->group},
+          Value::object({{"group", inherits_version ? r.group : sub->group},
                          {"kind", sub ? sub->kind : r.kind},
-                         {"version", own ? r.version : sub->version}}));
+                         {"version", inherits_version ? r.version : sub->version}}));
   return out;
 }
 

@@ -19,7 +19,7 @@ api::Value reference(Dialect dialect, std::string_view name);
 // x-kubernetes-group-version-kind.
 api::Value definitions(Dialect dialect, const std::vector<const api::Type*>& types);
 
-// Returns all types used by the resources of a group-version.
+// Returns all types used directly by `resources`.
 std::vector<const api::Type*> types_of(std::span<const api::ResourcePtr> resources);
 
 // Adds the definitions of the custom resources in `resources`.
