@@ -2,6 +2,7 @@
 
 #include "serializer/negotiation.hpp"
 #include "serializer/response_encoder.hpp"
+#include "skiff/api/editors/diagnostics.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/registry/tenant.hpp"
 
@@ -94,19 +95,21 @@ http::Response metrics_response(std::string text) {
 
 std::string version_json(const Options& options) {
   const auto [major, minor] = major_minor(options.git_version);
-  Value doc = Value::object({{"major", major}, {"minor", minor}});
-  doc.set("emulationMajor", major);
-  doc.set("emulationMinor", minor);
-  doc.set("minCompatibilityMajor", major);
-  doc.set("minCompatibilityMinor", minor);
-  doc.set("gitVersion", options.git_version);
-  doc.set("gitCommit", "");
-  doc.set("gitTreeState", "clean");
+  Value doc;
+  const auto info = api::edit<api::diagnosticsv1::VersionInfo>(doc);
+  info.set_major(major).set_minor(minor);
+  info.set_emulation_major(major);
+  info.set_emulation_minor(minor);
+  info.set_min_compatibility_major(major);
+  info.set_min_compatibility_minor(minor);
+  info.set_git_version(options.git_version);
+  info.set_git_commit("");
+  info.set_git_tree_state("clean");
   // Builds are reproducible, so they have no date. Clients parse the field, as a date.
-  doc.set("buildDate", "1970-01-01T00:00:00Z");
-  doc.set("goVersion", "");
-  doc.set("compiler", "gcc");
-  doc.set("platform", platform());
+  info.set_build_date("1970-01-01T00:00:00Z");
+  info.set_go_version("");
+  info.set_compiler("gcc");
+  info.set_platform(platform());
   return api::to_json(doc);
 }
 

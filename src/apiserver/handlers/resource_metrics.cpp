@@ -5,6 +5,7 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/metrics.hpp"
 #include "skiff/api/views/core.hpp"
+#include "skiff/api/views/diagnostics.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/fan_out.hpp"
 
@@ -22,8 +23,10 @@ constexpr Duration kInitialWindow = 1s;
 constexpr Duration kSampleExpiry = 2min;
 constexpr std::size_t kMaxSummary = 16 << 20;
 
-UsageSample parse_sample(const Value& v, WallTime at) {
-  return {at, v["cpu"]["usageCoreNanoSeconds"].as_int(), v["memory"]["workingSetBytes"].as_int()};
+// `Stats` is NodeStats or ContainerStats.
+template <class Stats>
+UsageSample parse_sample(Stats stats, WallTime at) {
+  return {at, stats.cpu().usage_core_nano_seconds(), stats.memory().working_set_bytes()};
 }
 
 // As Go prints a duration of whole milliseconds: "15.022s", "1m0.5s".
@@ -78,13 +81,14 @@ Value pod_metrics(const api::Object& pod, const std::map<std::string, UsageSampl
 }  // namespace
 
 NodeSample NodeSample::parse(const Value& summary, WallTime at) {
+  const api::diagnosticsv1::Summary stats(summary);
   NodeSample out;
-  out.node = parse_sample(summary["node"], at);
-  for (const Value& pod : summary["pods"].items()) {
-    const Value& ref = pod["podRef"];
-    auto& containers = out.pods[ref["namespace"].as_string() + "/" + ref["name"].as_string()];
-    for (const Value& c : pod["containers"].items()) {
-      containers[c["name"].as_string()] = parse_sample(c, at);
+  out.node = parse_sample(stats.node(), at);
+  for (const auto pod : stats.pods()) {
+    const auto ref = pod.pod_ref();
+    auto& containers = out.pods[ref.namespace_() + "/" + ref.name()];
+    for (const auto c : pod.containers()) {
+      containers[c.name()] = parse_sample(c, at);
     }
   }
   return out;

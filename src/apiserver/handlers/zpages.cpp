@@ -6,6 +6,7 @@
 #include "serializer/negotiation.hpp"
 #include "serializer/response_encoder.hpp"
 #include "skiff/api/codec.hpp"
+#include "skiff/api/editors/diagnostics.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/base/text.hpp"
 
@@ -43,18 +44,21 @@ Result<ZPageFormat> negotiate_zpage(std::string_view accept, std::string_view ki
 Value flagz_fields(const ZPages::Component& component) {
   Value flags = Value::object();
   for (const auto& [name, value] : component.flags()) flags.set(name, value);
-  return Value::object({{"flags", std::move(flags)}});
+  Value fields;
+  api::edit<api::diagnosticsv1::Flagz>(fields).set_flags(api::MapView<std::string>(flags));
+  return fields;
 }
 
 Value statusz_fields(const ZPages::Component& component, WallTime now) {
   const auto uptime = std::chrono::duration_cast<std::chrono::seconds>(now - component.started);
-  Value fields = Value::object({{"startTime", format_time(component.started)}});
-  fields.set("uptimeSeconds", std::max<std::int64_t>(uptime.count(), 0));
-  fields.set("goVersion", "");
-  fields.set("binaryVersion", api::git_version().substr(1));
-  fields.set("emulationVersion", api::release().text());
-  fields.set("paths", Value::array());
-  for (const std::string& path : component.paths) fields.member("paths").push_back(path);
+  Value fields;
+  const auto status = api::edit<api::diagnosticsv1::Statusz>(fields);
+  status.set_start_time(format_time(component.started));
+  status.set_uptime_seconds(std::max<std::int64_t>(uptime.count(), 0));
+  status.set_go_version("");
+  status.set_binary_version(api::git_version().substr(1));
+  status.set_emulation_version(api::release().text());
+  status.set_paths(component.paths);
   return fields;
 }
 
@@ -87,9 +91,9 @@ Result<http::Response> ZPages::respond(const http::Request& request) const {
   const Value fields =
       flagz ? flagz_fields(component_) : statusz_fields(component_, clock_->wall());
   if (!format.encoding) {
-    return http::Response::text(200, component_.name + " " + lower(kind) +
-                                         "\nThe layout of this page can change.\n\n" +
-                                         zpage_lines(flagz ? fields["flags"] : fields));
+    return http::Response::text(
+        200, component_.name + " " + lower(kind) + "\nThe layout of this page can change.\n\n" +
+                 zpage_lines(flagz ? api::diagnosticsv1::Flagz(fields).flags().json() : fields));
   }
   Value document;
   const auto object = api::edit<api::metav1::PartialObjectMetadata>(document);

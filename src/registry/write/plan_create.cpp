@@ -2,6 +2,7 @@
 #include "core/errors.hpp"
 #include "skiff/api/crd.hpp"
 #include "skiff/api/editors/common.hpp"
+#include "skiff/api/views/apiextensions.hpp"
 #include "skiff/api/views/batch.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/base/text.hpp"
@@ -74,7 +75,9 @@ Result<void> finish_create(Call& call, const Write& write, Plan& plan) {
   fill_system_fields(call.core, doc, strategy);
   SKIFF_CHECK(fill_status(*call.target.resource, strategy, doc));
   // A CRD may have a default for the status that was just removed.
-  if (call.resource.custom && (*call.resource.type->schema)["properties"]["status"].has("default"))
+  if (call.resource.custom && api::apiextensionsv1::JSONSchemaProps(*call.resource.type->schema)
+                                  .properties()["status"]
+                                  .has_default())
     SKIFF_CHECK(set_defaults(call.resource, doc));
   drop_disabled_fields(call, doc, nullptr);
   if (strategy.on_create) SKIFF_CHECK(strategy.on_create(call, doc));
