@@ -46,7 +46,7 @@ Task<void> Router::route(std::unique_ptr<Context> context, http::Exchange* excha
   for (const auto& [prefix, handler] : mounts_) {
     if (c.info.path.starts_with(prefix)) return handler->handle(std::move(c.request), *exchange);
   }
-  c.flow = flow_control_.classify(*c.user, c.info);
+  c.flow_schema = flow_control_.classify(*c.user, c.info);
   if (ApiServicePtr remote_service = handlers_.aggregator_proxy.find_service(c.info)) {
     return handlers_.aggregator_proxy.serve(std::move(context), exchange,
                                             std::move(remote_service));

@@ -131,7 +131,7 @@ class WatchSession {
     if (form.encoding == Encoding::protobuf) {
       const auto make = [&] {
         const http::Buffers object =
-            encode_as(form, encode_watch_event(response_format_, event, false));
+            encode_as(form, encode_event_object(response_format_, event, false));
         return protobuf::write_event(name_of(event.type), http::join(object));
       };
       const bool full_object = form.shape == Shape::object;
@@ -140,7 +140,7 @@ class WatchSession {
       return;
     }
     out.push_back(http::Buffer::literal(event_prefix(event.type)));
-    for (http::Buffer& piece : encode_watch_event(response_format_, event, first_)) {
+    for (http::Buffer& piece : encode_event_object(response_format_, event, first_)) {
       out.push_back(std::move(piece));
     }
     out.push_back(http::Buffer::literal("}\n"));

@@ -77,7 +77,7 @@ constexpr Row kPrinters[] = {
 
 }  // namespace
 
-api::ResourcePtr scale_kind() {
+api::ResourcePtr scale_resource() {
   static constexpr api::Column kColumns[] = {
       {"Name", "string", "name", "Name must be unique within a namespace.", 0},
       {"Desired", "integer", "", "Desired number of replicas.", 0},

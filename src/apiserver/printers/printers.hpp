@@ -17,7 +17,7 @@ using Printer = Cells (*)(const api::Value& object, WallTime now);
 // The columns of a kind; name and creation time for kinds that have none of their own.
 std::span<const api::Column> columns_of(const api::Resource& resource);
 // The kind and columns of a Scale, which has no resource of its own.
-api::ResourcePtr scale_kind();
+api::ResourcePtr scale_resource();
 // Returns the cells of the object's table row.
 Cells cells_of(const api::Resource& resource, const api::Value& object, WallTime now);
 

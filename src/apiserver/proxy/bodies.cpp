@@ -12,15 +12,15 @@ Error unreachable(const Error& reason) {
   return {Code::unavailable, "error trying to reach service: " + reason.message};
 }
 
-// Returns early only on a client disconnect or malformed body, and sets `problem`. Otherwise the
+// Returns early only on a client disconnect or malformed body, and sets `result`. Otherwise the
 // response ends the request, possibly before the whole body is read.
 Task<void> send_body(http::BodyReader* from, http::RequestStream* to, Signal* never,
-                     Result<void>* problem) {
+                     Result<void>* result) {
   Result<void> sent;
   while (sent) {
     auto part = co_await from->read_body();
     if (!part) {
-      *problem = part.error();
+      *result = part.error();
       co_return;
     }
     if (part->empty()) {

@@ -89,9 +89,9 @@ http::Response json_text_response(std::string text) {
 }
 
 void finish_response(Context& c, http::Response& response) {
-  if (c.flow && !c.flow->rules.uid.empty()) {
-    response.headers.add("X-Kubernetes-PF-FlowSchema-UID", c.flow->rules.uid);
-    response.headers.add("X-Kubernetes-PF-PriorityLevel-UID", c.flow->level->uid);
+  if (c.flow_schema && !c.flow_schema->rules.uid.empty()) {
+    response.headers.add("X-Kubernetes-PF-FlowSchema-UID", c.flow_schema->rules.uid);
+    response.headers.add("X-Kubernetes-PF-PriorityLevel-UID", c.flow_schema->level->uid);
   }
   response.headers.add("Audit-Id", c.audit_id);
   if (!response.headers.has("Cache-Control")) {

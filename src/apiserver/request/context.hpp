@@ -25,9 +25,9 @@ struct Context {
   std::unique_ptr<const Attributes> route_attributes;
   UserPtr user;        // the effective user
   UserPtr real_user;   // the authenticated user; differs only with Impersonate-User
-  std::string reason;  // the authorizer's reason for allowing it, if any
+  std::string reason;  // the authorizer's reason for its decision, if any
   api::ResourcePtr resource;
-  FlowControl::SchemaPtr flow;  // null: it is not classified
+  FlowControl::SchemaPtr flow_schema;  // null: it is not classified
   // Set if the request was authorized without a read barrier: see registry::WriteContext.
   std::function<Task<Result<void>>()> recheck_access;
   bool stale = false;  // served from the local copy because there is no quorum

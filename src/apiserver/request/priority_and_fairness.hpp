@@ -5,7 +5,7 @@
 
 namespace skiff::apiserver {
 
-// Waits for a seat at the priority level of c->flow, which must be set. Fails with
+// Waits for a seat at the priority level of c->flow_schema, which must be set. Fails with
 // too_many_requests. Destroying the seat releases it.
 Task<Result<FlowControl::Seat>> acquire_seat(FlowControl* flow_control, Context* c);
 

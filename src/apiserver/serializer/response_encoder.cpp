@@ -27,8 +27,8 @@ std::string list_metadata(const registry::Listing& listing) {
   return api::to_json(metadata.json());
 }
 
-std::string list_prefix(std::string_view kind, std::string_view api_version,
-                        std::string_view metadata) {
+std::string object_prefix(std::string_view kind, std::string_view api_version,
+                          std::string_view metadata) {
   std::string out = R"({"kind":)";
   api::append_json(out, Value(kind));
   out += R"(,"apiVersion":)";
@@ -59,7 +59,7 @@ void append_partial(std::string& out, const Form& form, std::string_view object)
   const std::string_view metadata = scan::find(object, {"metadata"});
   charge_output(metadata.size());
   out +=
-      list_prefix("PartialObjectMetadata", form.meta_version, metadata.empty() ? "{}" : metadata);
+      object_prefix("PartialObjectMetadata", form.meta_version, metadata.empty() ? "{}" : metadata);
   out += '}';
 }
 
@@ -104,7 +104,7 @@ void append_row(std::string& out, const ResponseFormat& format, const ItemPtr& i
 
 std::string table(const ResponseFormat& format, std::string_view metadata,
                   const std::vector<ItemPtr>& items, bool with_columns) {
-  std::string out = list_prefix("Table", format.form.meta_version, metadata);
+  std::string out = object_prefix("Table", format.form.meta_version, metadata);
   out += ',';
   if (with_columns) append_columns(out, *format.resource);
   if (!with_columns) out += R"("columnDefinitions":null,)";
@@ -218,7 +218,8 @@ Result<http::Buffers> encode_body(const ResponseFormat& format, const registry::
     return encode_as(format.form, owned_buffers(table(format, metadata, listing.items, true)));
   }
   if (format.form.shape == Shape::partial_list || format.form.shape == Shape::partial) {
-    std::string out = list_prefix("PartialObjectMetadataList", format.form.meta_version, metadata);
+    std::string out =
+        object_prefix("PartialObjectMetadataList", format.form.meta_version, metadata);
     out += R"(,"items":[)";
     for (std::size_t i = 0; i < listing.items.size(); ++i) {
       if (i != 0) out += ',';
@@ -230,7 +231,7 @@ Result<http::Buffers> encode_body(const ResponseFormat& format, const registry::
   http::Buffers out;
   out.reserve(2 * listing.items.size() + 2);
   out.emplace_back(
-      list_prefix(list_kind(*format.resource), api_version_of(*format.resource), metadata) +
+      object_prefix(list_kind(*format.resource), api_version_of(*format.resource), metadata) +
       R"(,"items":[)");
   const std::string type_prefix = type_meta_prefix(*format.resource);
   for (std::size_t i = 0; i < listing.items.size(); ++i) {
@@ -241,14 +242,14 @@ Result<http::Buffers> encode_body(const ResponseFormat& format, const registry::
   return encode_as(format.form, std::move(out));
 }
 
-http::Buffers encode_watch_event(const ResponseFormat& format, const registry::WatchEvent& event,
-                                 bool with_columns) {
+http::Buffers encode_event_object(const ResponseFormat& format, const registry::WatchEvent& event,
+                                  bool with_columns) {
   const bool bookmark = event.type == registry::WatchEvent::Type::bookmark;
   if (format.form.shape == Shape::table) {
     if (!bookmark) return owned_buffers(object_table(format, event.item, with_columns));
     // A bookmark's object may not be printable: only its version counts.
     const std::string_view metadata = scan::find(event.item->value, {"metadata"});
-    std::string out = list_prefix("Table", format.form.meta_version, metadata);
+    std::string out = object_prefix("Table", format.form.meta_version, metadata);
     out += R"(,"columnDefinitions":null,"rows":[{"cells":null,"object":)";
     append_partial(out, format.form, event.item->value);
     return owned_buffers(out + "}]}");

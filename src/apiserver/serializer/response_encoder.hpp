@@ -22,8 +22,8 @@ Result<http::Buffers> encode_body(const ResponseFormat& format, const registry::
 Result<http::Buffers> encode_body(const ResponseFormat& format, const registry::Listing& listing);
 
 // Encodes the object of a watch event. A Table has column definitions only if `with_columns`.
-http::Buffers encode_watch_event(const ResponseFormat& format, const registry::WatchEvent& event,
-                                 bool with_columns);
+http::Buffers encode_event_object(const ResponseFormat& format, const registry::WatchEvent& event,
+                                  bool with_columns);
 
 // Converts JSON to YAML, protobuf or indented JSON if `form` requires it.
 http::Buffers encode_as(const Form& form, http::Buffers json);
