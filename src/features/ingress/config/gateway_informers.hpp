@@ -10,7 +10,7 @@
 
 namespace skiff::ingress {
 
-// A kind of the Gateway API, by its plural.
+// A resource of the Gateway API, by its plural.
 client::Ref gateway_resource(const char* plural, const char* version = "v1");
 
 // Returns the objects oldest first, because the older object wins a conflict.

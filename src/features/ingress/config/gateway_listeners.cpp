@@ -97,21 +97,23 @@ std::size_t count_serving(const std::vector<PlannedListener*>& listeners) {
 
 }  // namespace
 
-NamespaceFilter::NamespaceFilter(gatewayv1::RouteNamespaces spec, std::string own,
+NamespaceFilter::NamespaceFilter(gatewayv1::RouteNamespaces spec, std::string own_namespace,
                                  const char* default_from)
-    : own_(std::move(own)), from_(spec.from().empty() ? default_from : spec.from()) {
+    : own_namespace_(std::move(own_namespace)),
+      from_(spec.from().empty() ? default_from : spec.from()) {
   if (auto selector = api::LabelSelector::from(spec.selector().json())) selector_ = *selector;
 }
 
 bool NamespaceFilter::allows(const std::string& ns, const GatewayInputs& inputs) const {
-  if (from_ != "Selector") return from_ == "All" || (from_ == "Same" && ns == own_);
+  if (from_ != "Selector") return from_ == "All" || (from_ == "Same" && ns == own_namespace_);
   return selector_ && selector_->matches(inputs.find_namespace(ns)->labels().json());
 }
 
 PlannedGateway::PlannedGateway(gatewayv1::Gateway gateway, gatewayv1::GatewayClass gateway_class,
                                const GatewayReferences& references)
     : object(gateway),
-      set_namespaces(gateway.spec().allowed_listeners().namespaces(), gateway.ns(), "None") {
+      listener_set_namespaces(gateway.spec().allowed_listeners().namespaces(), gateway.ns(),
+                              "None") {
   rejection = read_requested_address(*this);
   if (gateway.spec().infrastructure().has_parameters_ref() ||
       unsupported_in_class(gateway_class).refuses()) {

@@ -9,14 +9,15 @@
 
 namespace skiff::ingress {
 
-// The allowedRoutes.namespaces or allowedListeners.namespaces of an object in `own`.
+// The allowedRoutes.namespaces or allowedListeners.namespaces of an object in `own_namespace`.
 class NamespaceFilter {
  public:
-  NamespaceFilter(gatewayv1::RouteNamespaces spec, std::string own, const char* default_from);
+  NamespaceFilter(gatewayv1::RouteNamespaces spec, std::string own_namespace,
+                  const char* default_from);
   bool allows(const std::string& ns, const GatewayInputs& inputs) const;
 
  private:
-  std::string own_, from_;
+  std::string own_namespace_, from_;
   std::optional<api::LabelSelector> selector_;  // if it is valid
 };
 
@@ -65,7 +66,7 @@ struct PlannedGateway {
                                               const GatewayReferences& references);
 
   gatewayv1::Gateway object;
-  NamespaceFilter set_namespaces;
+  NamespaceFilter listener_set_namespaces;
   // Why no listener is served: the condition Accepted or Programmed.
   std::optional<Condition> rejection;
   Condition refs = resolved_refs();  // of the client certificate for backends

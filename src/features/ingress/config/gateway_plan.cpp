@@ -16,7 +16,7 @@ Activity::View activity_of(api::ObjectView object, std::string_view resource) {
   return {"rules", resource, object.ns(), object.name(), object.uid()};
 }
 
-// About the memory of an HTTPRoute's routes for one host on one listener, in bytes.
+// About the memory of the proxy's routes for one host on one listener, in bytes.
 std::size_t size_per_host(GatewayRoute route) {
   std::size_t bytes = 0;
   for (const auto rule : route.spec().rules()) {
@@ -163,8 +163,8 @@ class Planner {
       return;
     }
     PlannedGateway& gateway = *parent->second;
-    Listeners& listeners = set_listeners_[set.key()];
-    if (!gateway.set_namespaces.allows(set.ns(), inputs_)) {
+    Listeners& listeners = listener_set_listeners_[set.key()];
+    if (!gateway.listener_set_namespaces.allows(set.ns(), inputs_)) {
       rejected[set.key()] = rejected_listener_set(
           "NotAllowed", "The Gateway's allowedListeners do not include this namespace");
     } else if (gateway.rejection) {
@@ -198,7 +198,7 @@ class Planner {
   }
 
   void summarize() {
-    for (const auto& [key, listeners] : set_listeners_) {
+    for (const auto& [key, listeners] : listener_set_listeners_) {
       if (listeners.empty()) continue;
       const GatewayResult& result = plan_.results.listener_sets[key] =
           summarize_listener_set(listeners);
@@ -269,7 +269,7 @@ class Planner {
   const Listeners* listeners_of(gatewayv1::ParentReference parent, const std::string& ns) const {
     const bool is_gateway = is_kind(parent, kGatewayGroup, "Gateway");
     if (!is_gateway && !is_kind(parent, kGatewayGroup, "ListenerSet")) return nullptr;
-    const auto& parents = is_gateway ? gateway_listeners_ : set_listeners_;
+    const auto& parents = is_gateway ? gateway_listeners_ : listener_set_listeners_;
     const auto found = parents.find(target_of(parent, ns));
     return found == parents.end() ? nullptr : &found->second;
   }
@@ -400,7 +400,8 @@ class Planner {
   PortAssigner ports_;
   std::deque<PlannedGateway> gateways_;  // oldest first
   std::map<NamespacedName, PlannedGateway*> gateways_by_key_;
-  std::map<NamespacedName, Listeners> gateway_listeners_, set_listeners_;  // by their owner
+  std::map<NamespacedName, Listeners> gateway_listeners_,
+      listener_set_listeners_;  // by their owner
   NamespaceBudget budget_;
   PatternBudget pattern_budget_;
   GatewayPlan plan_;

@@ -137,11 +137,11 @@ void PortAssigner::assign(PlannedGateway& gateway) {
   result.on_nodes = !gateway.rejection;
   for (PlannedListener& l : gateway.listeners) {
     if (!needs_port(l)) continue;
-    std::string obstacle = l.shared_port != 0 ? "" : claim_shared_port(l);
-    result.on_nodes = result.on_nodes && obstacle.empty();
+    std::string refusal = l.shared_port != 0 ? "" : claim_shared_port(l);
+    result.on_nodes = result.on_nodes && refusal.empty();
     l.result.conditions.push_back(
-        obstacle.empty() ? shared_port_record(l)
-                         : Condition{kSharedPortCondition, false, "Unavailable", obstacle});
+        refusal.empty() ? shared_port_record(l)
+                        : Condition{kSharedPortCondition, false, "Unavailable", refusal});
   }
   // Clients may use an existing Service, so it stays. Infrastructure metadata asks for one.
   const auto infrastructure = gateway.object.spec().infrastructure();

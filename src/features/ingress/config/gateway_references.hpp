@@ -33,7 +33,7 @@ struct Referrer {
   std::string kind, ns;
 };
 
-// The methods return the condition ResolvedRefs.
+// The check methods return the condition ResolvedRefs.
 class GatewayReferences {
  public:
   // `inputs` outlives *this. Add its grants and policies, in their order, before anything else.
