@@ -3,7 +3,7 @@
 
 #include "crd/custom.hpp"
 #include "skiff/api/crd.hpp"
-#include "skiff/api/views/apiextensions.hpp"
+#include "skiff/api/editors/apiextensions.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::api {
@@ -15,7 +15,6 @@ using apiextensionsv1::CustomResourceDefinitionVersion;
 constexpr std::uint16_t kAllVerbs =
     kGet | kList | kWatch | kCreate | kUpdate | kPatch | kDelete | kDeleteCollection;
 constexpr std::uint16_t kSubresourceVerbs = kGet | kUpdate | kPatch;
-constexpr std::string_view kSchema = "openAPIV3Schema";
 
 // Owns the data that a CRD's resources point to. Deques keep the addresses stable.
 struct Definition {
@@ -61,31 +60,35 @@ Value without_descriptions(const Value& schema) {
   return Value::object(std::move(out));
 }
 
-// Keeps only the parts that the tables reference. Annotations may contain a full copy of the CRD.
-// Members are copied by name, so that the schemas are never copied with their descriptions.
-Value trim_definition(const Value& definition) {
+// A copy of `parent` without `field`, which one of its accessors returned.
+template <class T>
+Document<T> copy_without_field(T parent, View field) {
   Value out = Value::object();
-  Value& metadata = out.set("metadata", Value::object());
-  for (const std::string_view name :
-       {"uid", "resourceVersion", "generation", "deletionTimestamp"}) {
-    if (const Value* value = definition["metadata"].find(name)) metadata.set(name, *value);
+  for (const Member& m : parent.json().members()) {
+    if (&m.value != &field.json()) out.set(m.name, m.value);
   }
-  Value& spec = out.set("spec", Value::object());
-  for (const Member& m : definition["spec"].members()) {
-    if (m.name != "versions") {
-      spec.set(m.name, m.value);
-      continue;
+  return Document<T>(std::move(out));
+}
+
+// Keeps only the parts that the tables reference. Annotations may contain a full copy of the CRD.
+// The schemas are never copied with their descriptions.
+Value trim_definition(CustomResourceDefinition crd) {
+  Value out;
+  const auto trimmed = edit<CustomResourceDefinition>(out);
+  trimmed.metadata()
+      .set_uid(crd.uid())
+      .set_resource_version(crd.resource_version())
+      .set_generation(crd.generation());
+  if (crd.deleting())
+    trimmed.metadata().set_deletion_timestamp(crd.metadata().deletion_timestamp());
+  trimmed.set_spec(copy_without_field(crd.spec(), crd.spec().versions()));
+  for (const auto given : crd.spec().versions()) {
+    auto version = copy_without_field(given, given.schema());
+    if (const auto schema = given.schema().open_apiv3_schema(); schema.is_set()) {
+      version.edit().schema().set_open_apiv3_schema(
+          Document<apiextensionsv1::JSONSchemaProps>(without_descriptions(schema.json())));
     }
-    Value& versions = spec.set(m.name, Value::array());
-    for (const Value& given : m.value.items()) {
-      Value& version = versions.push_back(Value::object());
-      for (const Member& part : given.members()) {
-        if (part.name != "schema") version.set(part.name, part.value);
-      }
-      if (const Value* schema = given["schema"].find(kSchema)) {
-        version.member("schema").set(kSchema, without_descriptions(*schema));
-      }
-    }
+    trimmed.spec().versions().add(std::move(version));
   }
   return out;
 }
@@ -250,7 +253,7 @@ Value schema_with_descriptions(const Resource& custom) {
 
 std::vector<ResourcePtr> compile_crd(const Value& document, const ObjectPtr& definition) {
   auto d = std::make_shared<Definition>();
-  d->document = trim_definition(document);
+  d->document = trim_definition(CustomResourceDefinition(document));
   d->source = definition;
   const auto versions = d->crd().spec().versions();
   const Resource* stored = nullptr;

@@ -30,7 +30,8 @@ void check_signing_request(const Subject& s) {
   if (spec.usages().empty()) s.errors.required("spec.usages");
   check_unique(s.errors, "spec.usages", spec.usages());
   if (!has_pem_block(spec.request(), "CERTIFICATE REQUEST"))
-    invalid_field(s.errors, "spec", spec, "request", "PEM block type must be CERTIFICATE REQUEST");
+    s.errors.invalid("spec.request", as_encoded(spec, spec.request()),
+                     "PEM block type must be CERTIFICATE REQUEST");
   if (spec.has_expiration_seconds() && spec.expiration_seconds() < 600)
     s.errors.invalid("spec.expirationSeconds", spec.expiration_seconds(),
                      "may not specify a duration less than 600 seconds (10 minutes)");

@@ -133,12 +133,12 @@ void check_policy_rule(FieldErrors& errors, const Path& path, rbacv1::PolicyRule
     errors.required(child(path, "verbs"), "verbs must contain at least one value");
   if (!rule.non_resource_urls().empty()) {
     if (namespaced)
-      invalid_field(errors, path, rule, "nonResourceURLs",
-                    "namespaced rules cannot apply to non-resource URLs");
+      errors.invalid(child(path, "nonResourceURLs"), rule.non_resource_urls().json(),
+                     "namespaced rules cannot apply to non-resource URLs");
     else if (!rule.api_groups().empty() || !rule.resources().empty() ||
              !rule.resource_names().empty())
-      invalid_field(errors, path, rule, "nonResourceURLs",
-                    "rules cannot apply to both regular resources and non-resource URLs");
+      errors.invalid(child(path, "nonResourceURLs"), rule.non_resource_urls().json(),
+                     "rules cannot apply to both regular resources and non-resource URLs");
     return;
   }
   if (rule.api_groups().empty())

@@ -144,17 +144,18 @@ void validate_handler(FieldErrors& errors, const Path& path, Handler handler) {
 void validate_readiness_probe(FieldErrors& errors, const Path& path, corev1::Probe probe) {
   validate_handler(errors, path, probe);
   if (probe.has_termination_grace_period_seconds())
-    invalid_field(errors, path, probe, "terminationGracePeriodSeconds",
-                  "must not be set for readinessProbes");
+    errors.invalid(child(path, "terminationGracePeriodSeconds"),
+                   probe.termination_grace_period_seconds(), "must not be set for readinessProbes");
 }
 
 // A liveness or startup probe.
 void validate_probe(FieldErrors& errors, const Path& path, corev1::Probe probe) {
   validate_handler(errors, path, probe);
   if (probe.has_termination_grace_period_seconds() && probe.termination_grace_period_seconds() <= 0)
-    invalid_field(errors, path, probe, "terminationGracePeriodSeconds", "must be greater than 0");
+    errors.invalid(child(path, "terminationGracePeriodSeconds"),
+                   probe.termination_grace_period_seconds(), "must be greater than 0");
   if (probe.success_threshold() != 0 && probe.success_threshold() != 1)
-    invalid_field(errors, path, probe, "successThreshold", "must be 1");
+    errors.invalid(child(path, "successThreshold"), probe.success_threshold(), "must be 1");
 }
 
 void validate_probes_and_hooks(FieldErrors& errors, const Path& path, corev1::Container container) {

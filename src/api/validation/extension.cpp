@@ -125,8 +125,8 @@ void validate_crd_versions(FieldErrors& errors,
         errors, elements(here, "additionalPrinterColumns", version.additional_printer_columns()));
     validate_selectable_fields(errors, child(here, "selectableFields"), version);
     if (version.has_deprecation_warning() && !version.deprecated())
-      invalid_field(errors, here, version, "deprecationWarning",
-                    "can only be set for deprecated versions");
+      errors.invalid(child(here, "deprecationWarning"), version.deprecation_warning(),
+                     "can only be set for deprecated versions");
     validate_crd_scale(errors, child(here, "subresources.scale"), version.subresources().scale());
   }
   if (storage_versions != 1)
@@ -177,8 +177,8 @@ void check_crd(const Subject& s) {
       s.errors.invalid("spec.group", spec.group(), "should be a domain with at least one dot");
   }
   if (crd.name() != spec.names().plural() + "." + spec.group())
-    invalid_field(s.errors, "metadata", crd.metadata(), "name",
-                  "must be spec.names.plural+\".\"+spec.group");
+    s.errors.invalid("metadata.name", as_encoded(crd.metadata(), crd.name()),
+                     "must be spec.names.plural+\".\"+spec.group");
   // Unchanged versions stay valid even if validation has become stricter.
   if (!s.old || before.versions() != spec.versions())
     validate_crd_versions(s.errors, spec.versions());
@@ -190,12 +190,16 @@ void check_crd(const Subject& s) {
     s.errors.invalid("spec.preserveUnknownFields", true,
                      "must be false in order to use defaults in the schema");
   if (!s.old) return;
-  if (spec.group() != before.group()) invalid_field(s.errors, "spec", spec, "group", kImmutable);
-  if (spec.scope() != before.scope()) invalid_field(s.errors, "spec", spec, "scope", kImmutable);
+  if (spec.group() != before.group())
+    s.errors.invalid("spec.group", as_encoded(spec, spec.group()), std::string(kImmutable));
+  if (spec.scope() != before.scope())
+    s.errors.invalid("spec.scope", spec.scope().json(), std::string(kImmutable));
   if (spec.names().plural() != before.names().plural())
-    invalid_field(s.errors, "spec.names", spec.names(), "plural", kImmutable);
+    s.errors.invalid("spec.names.plural", as_encoded(spec.names(), spec.names().plural()),
+                     std::string(kImmutable));
   if (spec.names().kind() != before.names().kind())
-    invalid_field(s.errors, "spec.names", spec.names(), "kind", kImmutable);
+    s.errors.invalid("spec.names.kind", as_encoded(spec.names(), spec.names().kind()),
+                     std::string(kImmutable));
 }
 
 void check_api_service(const Subject& s) {
@@ -203,8 +207,8 @@ void check_api_service(const Subject& s) {
   const apiregistrationv1::APIServiceSpec spec = api_service.spec();
   const std::string expected_name = spec.version() + "." + spec.group();
   if (api_service.name() != expected_name)
-    invalid_field(s.errors, "metadata", api_service.metadata(), "name",
-                  "must be `spec.version+\".\"+spec.group`: \"" + expected_name + "\"");
+    s.errors.invalid("metadata.name", as_encoded(api_service.metadata(), api_service.name()),
+                     "must be `spec.version+\".\"+spec.group`: \"" + expected_name + "\"");
   check_required_text(s.errors, "spec.version", spec.version(), dns1035_label_errors);
   if (spec.group_priority_minimum() <= 0 || spec.group_priority_minimum() > 20000)
     s.errors.invalid("spec.groupPriorityMinimum", spec.group_priority_minimum(),

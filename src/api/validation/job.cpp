@@ -56,10 +56,14 @@ void check_indexed(FieldErrors& errors, const Path& path, batchv1::JobSpec spec)
   if (!is_indexed(spec)) {
     constexpr std::string_view kDetail = "requires indexed completion mode";
     if (spec.has_backoff_limit_per_index())
-      invalid_field(errors, path, spec, "backoffLimitPerIndex", kDetail);
+      errors.invalid(child(path, "backoffLimitPerIndex"), spec.backoff_limit_per_index(),
+                     std::string(kDetail));
     if (spec.has_max_failed_indexes())
-      invalid_field(errors, path, spec, "maxFailedIndexes", kDetail);
-    if (spec.has_success_policy()) invalid_field(errors, path, spec, "successPolicy", kDetail);
+      errors.invalid(child(path, "maxFailedIndexes"), spec.max_failed_indexes(),
+                     std::string(kDetail));
+    if (spec.has_success_policy())
+      errors.invalid(child(path, "successPolicy"), spec.success_policy().json(),
+                     std::string(kDetail));
     return;
   }
   if (!spec.has_completions())
@@ -174,7 +178,8 @@ void check_success_policy(FieldErrors& errors, const Path& path, batchv1::JobSpe
     }
     const auto count = if_set(rule.has_succeeded_count(), rule.succeeded_count());
     if (rule.succeeded_count() < 0)
-      invalid_field(errors, here, rule, "succeededCount", kNotNegative);
+      errors.invalid(child(here, "succeededCount"), rule.succeeded_count(),
+                     std::string(kNotNegative));
     check_at_most(errors, child(here, "succeededCount"), count, completions,
                   "must be less than or equal to " + std::to_string(completions) +
                       " (the number of specified completions)");
@@ -215,8 +220,8 @@ void check_host_name(FieldErrors& errors, batchv1::Job job) {
   if (!is_indexed(job.spec()) || completions <= 0) return;
   const std::string host = job.name() + "-" + std::to_string(completions - 1);
   if (!dns1123_label_errors(host).empty())
-    invalid_field(errors, "metadata", job.metadata(), "name",
-                  "will not able to create pod with invalid DNS label: " + host);
+    errors.invalid("metadata.name", as_encoded(job.metadata(), job.name()),
+                   "will not able to create pod with invalid DNS label: " + host);
 }
 
 void copy_resources(ListEditor<corev1::Container> to, ListView<corev1::Container> from) {
@@ -261,9 +266,10 @@ void check_job_update(FieldErrors& errors, batchv1::JobSpec spec, batchv1::Job o
   const bool elastic =
       is_indexed(spec) && completions == if_set(spec.has_parallelism(), spec.parallelism());
   if (!elastic && completions != if_set(before.has_completions(), before.completions()))
-    invalid_field(errors, "spec", spec, "completions", kImmutable);
+    errors.invalid("spec.completions", completions ? Value(*completions) : Value(),
+                   std::string(kImmutable));
   if (!is_allowed_template_update(spec.template_(), old))
-    invalid_field(errors, "spec", spec, "template", kImmutable);
+    errors.invalid("spec.template", spec.template_().json(), std::string(kImmutable));
 }
 
 void check_status_indexes(FieldErrors& errors, batchv1::JobSpec spec, batchv1::JobStatus status) {
@@ -348,7 +354,8 @@ void check_cron_job(const Subject& s) {
   const Path path = "spec.jobTemplate.spec";
   check_job_spec(s.errors, path, job);
   if (job.has_selector())
-    invalid_field(s.errors, path, job, "selector", "`selector` will be auto-generated");
+    s.errors.invalid(child(path, "selector"), job.selector().json(),
+                     "`selector` will be auto-generated");
   if (job.manual_selector())
     s.errors.not_supported(child(path, "manualSelector"), true, {"nil", "false"});
   if (!spec.has_time_zone()) return;

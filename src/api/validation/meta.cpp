@@ -161,9 +161,10 @@ void validate_finalizers(const Resource& r, ListView<std::string> finalizers,
 void validate_managed_fields(ListView<metav1::ManagedFieldsEntry> entries, FieldErrors& errors) {
   for (const auto& [path, entry] : elements("metadata.managedFields", entries)) {
     if (entry.operation() != "Apply" && entry.operation() != "Update")
-      invalid_field(errors, path, entry, "operation", "must be `Apply` or `Update`");
+      errors.invalid(child(path, "operation"), as_encoded(entry, entry.operation()),
+                     "must be `Apply` or `Update`");
     if (!entry.fields_type().empty() && entry.fields_type() != "FieldsV1")
-      invalid_field(errors, path, entry, "fieldsType", "must be `FieldsV1`");
+      errors.invalid(child(path, "fieldsType"), entry.fields_type(), "must be `FieldsV1`");
     if (entry.manager().size() > kMaxManagerLength)
       errors.too_long(child(path, "manager"), kMaxManagerLength);
   }
@@ -172,21 +173,22 @@ void validate_managed_fields(ListView<metav1::ManagedFieldsEntry> entries, Field
 void validate_meta_update(metav1::ObjectMeta meta, metav1::ObjectMeta old, FieldErrors& errors) {
   if (meta.generation() != 0 && meta.generation() < old.generation())
     errors.invalid("metadata.generation", meta.generation(), "must not be decremented");
-  const auto report_change = [&](std::string_view field) {
-    invalid_field(errors, "metadata", meta, field, kImmutable);
+  const auto report_change = [&](std::string_view field, const Value& value) {
+    errors.invalid(child("metadata", field), value, std::string(kImmutable));
   };
-  if (meta.name() != old.name()) report_change("name");
-  if (meta.namespace_() != old.namespace_()) report_change("namespace");
+  if (meta.name() != old.name()) report_change("name", as_encoded(meta, meta.name()));
+  if (meta.namespace_() != old.namespace_())
+    report_change("namespace", as_encoded(meta, meta.namespace_()));
   // The server keeps these whether or not a client repeats them.
-  if (!meta.uid().empty() && meta.uid() != old.uid()) report_change("uid");
+  if (!meta.uid().empty() && meta.uid() != old.uid()) report_change("uid", meta.uid());
   if (!meta.creation_timestamp().empty() && meta.creation_timestamp() != old.creation_timestamp())
-    report_change("creationTimestamp");
+    report_change("creationTimestamp", meta.creation_timestamp());
   if (meta.has_deletion_timestamp() && meta.deletion_timestamp() != old.deletion_timestamp())
-    report_change("deletionTimestamp");
+    report_change("deletionTimestamp", meta.deletion_timestamp());
   if (meta.has_deletion_grace_period_seconds() &&
       (!old.has_deletion_grace_period_seconds() ||
        meta.deletion_grace_period_seconds() != old.deletion_grace_period_seconds()))
-    report_change("deletionGracePeriodSeconds");
+    report_change("deletionGracePeriodSeconds", meta.deletion_grace_period_seconds());
 }
 
 }  // namespace

@@ -39,7 +39,7 @@ void validate_ingress_path(FieldErrors& errors, const Path& path,
   const PathType type = entry.path_type();
   const std::string& text = entry.path();
   const auto reject = [&](std::string_view detail) {
-    invalid_field(errors, path, entry, "path", detail);
+    errors.invalid(child(path, "path"), as_encoded(entry, entry.path()), std::string(detail));
   };
   if (type == PathType::kExact || type == PathType::kPrefix) {
     if (!text.starts_with('/')) {
@@ -162,13 +162,14 @@ void check_ingress_class(const Subject& s) {
   check_required_text(s.errors, "spec.controller", spec.controller(), domain_prefixed_path_errors);
   check_max_bytes(s.errors, "spec.controller", spec.controller(), kMaxControllerLength);
   if (s.old && spec.controller() != networkingv1::IngressClass(*s.old).spec().controller())
-    invalid_field(s.errors, "spec", spec, "controller", kImmutable);
+    s.errors.invalid("spec.controller", as_encoded(spec, spec.controller()),
+                     std::string(kImmutable));
 }
 
 void check_ip_address(const Subject& s) {
   const networkingv1::IPAddress address(s.doc);
   for (const std::string& message : ip_errors(address.name()))
-    invalid_field(s.errors, "metadata", address.metadata(), "name", message);
+    s.errors.invalid("metadata.name", as_encoded(address.metadata(), address.name()), message);
   if (!address.spec().has_parent_ref()) s.errors.required("spec.parentRef");
 }
 

@@ -122,7 +122,8 @@ void check_scope(FieldErrors& errors, const Path& path,
   if (needs_values && requirement.values().empty())
     errors.required(child(path, "values"), "at least one value is required for In and NotIn");
   if (!needs_values && !requirement.values().empty())
-    invalid_field(errors, path, requirement, "values", "may only be set for In and NotIn");
+    errors.invalid(child(path, "values"), requirement.values().json(),
+                   "may only be set for In and NotIn");
 }
 
 void check_topology_term(FieldErrors& errors, const Path& path, corev1::TopologySelectorTerm term) {
@@ -164,8 +165,9 @@ void check_csi_driver_spec(FieldErrors& errors, const Path& path, storagev1::CSI
   check_unique(errors, child(path, "tokenRequests"), spec.token_requests(), "audience",
                &storagev1::TokenRequest::audience);
   if (spec.has_service_account_token_in_secrets() && spec.token_requests().empty())
-    invalid_field(errors, path, spec, "serviceAccountTokenInSecrets",
-                  "may only be set together with tokenRequests");
+    errors.invalid(child(path, "serviceAccountTokenInSecrets"),
+                   spec.service_account_token_in_secrets(),
+                   "may only be set together with tokenRequests");
 }
 
 void check_attachment_source(FieldErrors& errors, const Path& path,

@@ -35,11 +35,13 @@ void validate_dns(FieldErrors& errors, const Path& path, corev1::PodSpec spec) {
                              "must provide at least one DNS nameserver when `dnsPolicy` is None");
   }
   if (config.nameservers().size() > kMaxNameservers)
-    invalid_field(errors, here, config, "nameservers", "must not have more than 3 nameservers");
+    errors.invalid(child(here, "nameservers"), config.nameservers().json(),
+                   "must not have more than 3 nameservers");
   for (const auto& [ip_path, ip] : elements(here, "nameservers", config.nameservers()))
     check_text(errors, ip_path, ip, ip_errors);
   if (config.searches().size() > kMaxSearches)
-    invalid_field(errors, here, config, "searches", "must not have more than 32 search paths");
+    errors.invalid(child(here, "searches"), config.searches().json(),
+                   "must not have more than 32 search paths");
   std::size_t length = 0;  // with a space after each
   for (const auto& [search_path, search] : elements(here, "searches", config.searches())) {
     length += search.size() + 1;

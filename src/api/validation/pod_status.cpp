@@ -117,7 +117,8 @@ void check_pod_status(const Subject& s) {
   if (pod.spec().node_name() != old.spec().node_name())
     s.errors.forbidden("status.nodeName", "may not be changed directly");
   if (pod.status().qos_class() != old.status().qos_class())
-    invalid_field(s.errors, "status", pod.status(), "qosClass", kImmutable);
+    s.errors.invalid("status.qosClass", as_encoded(pod.status(), pod.status().qos_class()),
+                     std::string(kImmutable));
   check_ip_families(s.errors, "status.podIPs", pod.status().pod_ips(), old.status().pod_ips());
   check_ip_families(s.errors, "status.hostIPs", pod.status().host_ips(), old.status().host_ips());
   validate_pod_annotation_update(s.errors, pod, old);

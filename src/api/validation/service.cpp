@@ -213,7 +213,8 @@ void check_service(const Subject& s) {
     return;
   if (spec.has_load_balancer_class() != before.has_load_balancer_class() ||
       spec.load_balancer_class() != before.load_balancer_class())
-    invalid_field(s.errors, "spec", spec, "loadBalancerClass", "may not change once set");
+    s.errors.invalid("spec.loadBalancerClass", as_encoded(spec, spec.load_balancer_class()),
+                     "may not change once set");
 }
 
 void check_service_status(const Subject& s) {

@@ -298,9 +298,10 @@ void validate_update(const Subject& s) {
 
 }  // namespace
 
-void invalid_field(FieldErrors& errors, const Path& path, View parent, std::string_view field,
-                   std::string_view detail) {
-  errors.invalid(child(path, field), parent.json()[field], std::string(detail));
+Value as_encoded(View parent, const std::string& field) {
+  for (const Member& member : parent.json().members())
+    if (is_field(member, field)) return member.value;
+  return Value();
 }
 
 void forbid_fields(FieldErrors& errors, const Path& path, std::string_view detail,

@@ -79,10 +79,8 @@ void add_errors(FieldErrors& errors, const Path& path, const T& value,
                 const ErrorMessages& messages) {
   for (const std::string& message : messages) errors.invalid(path, value, message);
 }
-// Reports `field` of the struct at `path` as Invalid. The message has the field as it is encoded,
-// so an omitted one appears as null and not as its zero value.
-void invalid_field(FieldErrors& errors, const Path& path, View parent, std::string_view field,
-                   std::string_view detail);
+// A string `field`, which an accessor of `parent` returned, for a message: null if it is omitted.
+Value as_encoded(View parent, const std::string& field);
 struct FieldCondition {
   std::string_view field;
   bool forbidden;
@@ -120,7 +118,7 @@ void check_unique(FieldErrors& errors, const Path& path, ListView<T> list, std::
   std::set<std::string_view> seen;
   for (std::size_t i = 0; i < list.size(); ++i)
     if (!seen.insert((list[i].*get)()).second)
-      errors.duplicate(child(at(path, i), field), list[i].json()[field]);
+      errors.duplicate(child(at(path, i), field), as_encoded(list[i], (list[i].*get)()));
 }
 void check_one_of(FieldErrors& errors, const Path& path, std::string_view text,
                   std::vector<std::string> allowed);

@@ -73,7 +73,8 @@ void validate_trust_bundle(FieldErrors& errors, const Path& path,
     std::ranges::replace(signer, ':', '/');
     add_errors(errors, child(path, "name"), name, trust_bundle_name_errors(name, signer));
     if (bundle.has_label_selector())
-      invalid_field(errors, path, bundle, "labelSelector", "may not be set together with name");
+      errors.invalid(child(path, "labelSelector"), bundle.label_selector().json(),
+                     "may not be set together with name");
   } else if (bundle.has_signer_name()) {
     check_signer_name(errors, child(path, "signerName"), bundle.signer_name());
   } else {

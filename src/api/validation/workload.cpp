@@ -103,11 +103,14 @@ template <class Status>
 void check_replica_counts(FieldErrors& errors, Status status,
                           std::initializer_list<std::pair<std::string_view, std::int64_t>> counts,
                           std::string_view more_available_than_ready) {
+  // The message quotes the field at its path, so that an omitted count appears as null.
+  const auto reject = [&](std::string_view field, std::string_view detail) {
+    errors.invalid(child("status", field), status.json()[field], std::string(detail));
+  };
   for (const auto& [field, count] : counts)
-    if (count > status.replicas())
-      invalid_field(errors, "status", status, field, "cannot be greater than status.replicas");
+    if (count > status.replicas()) reject(field, "cannot be greater than status.replicas");
   if (status.available_replicas() > status.ready_replicas())
-    invalid_field(errors, "status", status, "availableReplicas", more_available_than_ready);
+    reject("availableReplicas", more_available_than_ready);
 }
 
 void check_deployment_status(const Subject& s) {
@@ -207,8 +210,8 @@ Document<corev1::PodTemplateSpec> with_claim_volumes(appsv1::StatefulSetSpec spe
 void check_stateful_set(const Subject& s) {
   const appsv1::StatefulSetSpec spec = appsv1::StatefulSet(s.doc).spec();
   if (spec.pod_management_policy() != "OrderedReady" && spec.pod_management_policy() != "Parallel")
-    invalid_field(s.errors, "spec", spec, "podManagementPolicy",
-                  "must be 'OrderedReady' or 'Parallel'");
+    s.errors.invalid("spec.podManagementPolicy", as_encoded(spec, spec.pod_management_policy()),
+                     "must be 'OrderedReady' or 'Parallel'");
   const appsv1::StatefulSetUpdateStrategy strategy = spec.update_strategy();
   if (strategy.type() == "OnDelete" && strategy.has_rolling_update())
     s.errors.invalid("spec.updateStrategy.rollingUpdate", strategy.rolling_update().json(),
