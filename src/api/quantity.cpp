@@ -185,14 +185,14 @@ Result<Parts> split(std::string_view text) {
     return digits;
   };
   parts.integer_digits = digits_of();
-  const bool whole = !parts.integer_digits.empty();
+  const bool has_integer_digits = !parts.integer_digits.empty();
   while (!parts.integer_digits.empty() && parts.integer_digits[0] == '0')
     parts.integer_digits.remove_prefix(1);
   if (!text.empty() && text[0] == '.') {
     text.remove_prefix(1);
     parts.fraction_digits = digits_of();
   }
-  if (!whole && parts.fraction_digits.empty()) return format_error();
+  if (!has_integer_digits && parts.fraction_digits.empty()) return format_error();
   const auto suffix = parse_suffix(text);
   if (!suffix) {
     if (!looks_like_suffix(text)) return format_error();

@@ -26,7 +26,8 @@ Result<void> aggregate(const std::vector<std::string>& problems) {
   return bad_request(problems.size() == 1 ? problems[0] : "[" + join(problems, ", ") + "]");
 }
 
-std::string invalid(std::string_view path, const Value& value, std::string_view reason) {
+std::string invalid_value_message(std::string_view path, const Value& value,
+                                  std::string_view reason) {
   return std::string(path) + ": Invalid value: " + to_json(value) + ": " + std::string(reason);
 }
 
@@ -140,7 +141,8 @@ class Parser {
     if (!is_value(key.token))
       return bad_request("found " + quoted(key.text) + ", expected: identifier");
     const auto key_errors = label_key_errors(key.text);
-    if (!key_errors.empty()) return bad_request(invalid("<nil>", key.text, join(key_errors, "; ")));
+    if (!key_errors.empty())
+      return bad_request(invalid_value_message("<nil>", key.text, join(key_errors, "; ")));
     r.key = key.text;
     if (negated || next_.token == Token::end || next_.token == Token::comma) {
       r.op = negated ? Operator::not_exists : Operator::exists;
@@ -240,11 +242,12 @@ Result<void> LabelSelector::check(const Requirement& r) {
   constexpr std::size_t kMaxProblems = 16;
   std::vector<std::string> problems;
   const auto key_errors = label_key_errors(r.key);
-  if (!key_errors.empty()) problems.push_back(invalid("key", r.key, join(key_errors, "; ")));
+  if (!key_errors.empty())
+    problems.push_back(invalid_value_message("key", r.key, join(key_errors, "; ")));
   const auto report_values = [&](std::string_view reason) {
     Value values = Value::array();
     for (const std::string& v : r.values) values.push_back(v);
-    problems.push_back(invalid("values", values, reason));
+    problems.push_back(invalid_value_message("values", values, reason));
   };
   const auto value_path = [](std::size_t i) { return "values[" + std::to_string(i) + "]"; };
   switch (r.op) {
@@ -266,15 +269,16 @@ Result<void> LabelSelector::check(const Requirement& r) {
       }
       for (std::size_t i = 0; i < r.values.size() && problems.size() < kMaxProblems; ++i) {
         if (to_int(r.values[i])) continue;
-        problems.push_back(invalid(value_path(i), r.values[i],
-                                   "for 'Gt', 'Lt' operators, the value must be an integer"));
+        problems.push_back(invalid_value_message(
+            value_path(i), r.values[i], "for 'Gt', 'Lt' operators, the value must be an integer"));
       }
       break;
   }
   for (std::size_t i = 0; i < r.values.size() && problems.size() < kMaxProblems; ++i) {
     const auto errors = label_value_errors(r.values[i]);
     if (errors.empty()) continue;
-    problems.push_back(invalid(value_path(i) + "[" + r.key + "]", r.values[i], join(errors, "; ")));
+    problems.push_back(
+        invalid_value_message(value_path(i) + "[" + r.key + "]", r.values[i], join(errors, "; ")));
   }
   return aggregate(problems);
 }
@@ -368,19 +372,19 @@ std::string LabelSelector::to_string() const {
     const bool one = r.values.size() == 1;
     std::vector<std::string> values = r.values;
     std::sort(values.begin(), values.end());
-    const std::string all = join(values, ",");
+    const std::string joined = join(values, ",");
     switch (r.op) {
       case Operator::in:
-        out += one ? "=" + all : " in (" + all + ")";
+        out += one ? "=" + joined : " in (" + joined + ")";
         break;
       case Operator::not_in:
-        out += one ? "!=" + all : " notin (" + all + ")";
+        out += one ? "!=" + joined : " notin (" + joined + ")";
         break;
       case Operator::greater:
-        out += ">" + all;
+        out += ">" + joined;
         break;
       case Operator::less:
-        out += "<" + all;
+        out += "<" + joined;
         break;
       case Operator::exists:
       case Operator::not_exists:

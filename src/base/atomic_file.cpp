@@ -50,7 +50,7 @@ Result<void> rename_durably(const std::string& from, const std::string& to) {
 }
 
 AtomicFile::~AtomicFile() {
-  if (pending_) ::unlink(temporary_path_.c_str());
+  if (temporary_exists_) ::unlink(temporary_path_.c_str());
 }
 
 Result<void> AtomicFile::open(mode_t mode) {
@@ -60,7 +60,7 @@ Result<void> AtomicFile::open(mode_t mode) {
   fd_.reset(::open(name, kFlags, mode));
   if (!fd_ && errno == EEXIST && ::unlink(name) == 0) fd_.reset(::open(name, kFlags, mode));
   if (!fd_) return errno_error(errno, "failed to create " + temporary_path_);
-  pending_ = true;
+  temporary_exists_ = true;
   ::fchmod(fd_.get(), mode);  // fails on file systems without modes, such as FAT
   return {};
 }
@@ -82,7 +82,7 @@ Result<void> AtomicFile::commit() {
   if (::rename(temporary_path_.c_str(), path_.c_str()) != 0) {
     return errno_error(errno, "failed to rename " + temporary_path_ + " to " + path_);
   }
-  pending_ = false;
+  temporary_exists_ = false;
   return synced_ ? sync_parent_directory(path_) : Result<void>();
 }
 

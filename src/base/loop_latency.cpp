@@ -19,8 +19,8 @@ LoopLatency::LoopLatency(metrics::Registry& registry)
     : iterations_(registry.histogram("skiff_loop_turn_seconds",
                                      "Duration of event loop iterations in seconds.",
                                      {0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3})),
-      began_(now()),
-      minute_(began_) {
+      iteration_start_(now()),
+      minute_(iteration_start_) {
   SKIFF_ENSURE(measured == nullptr, "the event loop is already instrumented");
   measured = this;
   metrics::Gauge& gauge =
@@ -37,11 +37,11 @@ Duration LoopLatency::longest() { return measured ? measured->longest_at(now()) 
 void LoopLatency::on_iteration_end() noexcept {
   if (measured == nullptr) return;
   const TimePoint at = now();
-  measured->record(at, at - measured->began_);
+  measured->record(at, at - measured->iteration_start_);
 }
 
 void LoopLatency::on_iteration_begin() noexcept {
-  if (measured != nullptr) measured->began_ = now();
+  if (measured != nullptr) measured->iteration_start_ = now();
 }
 
 void LoopLatency::record(TimePoint at, Duration iteration) noexcept {
@@ -55,7 +55,7 @@ void LoopLatency::record(TimePoint at, Duration iteration) noexcept {
 
 Duration LoopLatency::longest_at(TimePoint at) const noexcept {
   const Duration age = at - minute_;
-  Duration out = at - began_;  // the current iteration
+  Duration out = at - iteration_start_;  // the current iteration
   if (age < 2 * kMinute) out = std::max(out, longest_[0]);
   if (age < kMinute) out = std::max(out, longest_[1]);
   return out;

@@ -75,20 +75,20 @@ void MemoryMonitor::sample() {
   }
   const auto page = static_cast<std::size_t>(::sysconf(_SC_PAGESIZE));
   const std::size_t anonymous = saturating_minus(resident, shared) * page;
-  std::size_t physical = saturating_minus(resident_limit_, anonymous);
-  std::size_t mapped = std::min(saturating_minus(data_limit_, data * page),
-                                saturating_minus(address_limit_, size * page));
+  std::size_t physical_left = saturating_minus(resident_limit_, anonymous);
+  std::size_t mappable = std::min(saturating_minus(data_limit_, data * page),
+                                  saturating_minus(address_limit_, size * page));
   // The kernel counts memory that malloc holds for reuse. That matters only near the limit.
-  if (std::min(physical, mapped) < limit_ / 2) {
-    if (now >= next_heap_) measure_free_heap();
+  if (std::min(physical_left, mappable) < limit_ / 2) {
+    if (now >= next_heap_) trim_and_measure_heap();
     // What is still resident after trimming is fragmented, and only partly usable.
-    physical += std::min({saturating_minus(anonymous, heap_used_), heap_free_, limit_ / 8});
-    mapped = std::min(mapped, limit_) + heap_free_;
+    physical_left += std::min({saturating_minus(anonymous, heap_used_), heap_free_, limit_ / 8});
+    mappable = std::min(mappable, limit_) + heap_free_;
   }
-  available_ = std::min({physical, mapped, limit_});
+  available_ = std::min({physical_left, mappable, limit_});
 }
 
-void MemoryMonitor::measure_free_heap() {
+void MemoryMonitor::trim_and_measure_heap() {
   const TimePoint began = std::chrono::steady_clock::now();
   ::malloc_trim(0);
   const struct mallinfo2 heap = ::mallinfo2();

@@ -88,7 +88,7 @@ struct EventRecorder::State {
   std::uint64_t sequence = 0;
   TimePoint last_sweep{};
 
-  bool is_rate_limited(const std::string& object_key);
+  bool throttle(const std::string& object_key);
   bool combine(const std::string& similar_key, const std::string& message);
   void sweep();
   void enqueue(const RecordPtr& record);
@@ -102,7 +102,7 @@ struct EventRecorder::State {
 };
 
 // Upstream's spam filter: a token bucket per object and Event type.
-bool EventRecorder::State::is_rate_limited(const std::string& object_key) {
+bool EventRecorder::State::throttle(const std::string& object_key) {
   const TimePoint now = env.clock->now();
   Bucket& bucket = buckets[object_key];
   const double elapsed = std::chrono::duration<double>(now - bucket.last).count();
@@ -177,7 +177,7 @@ void EventRecorder::State::record(const Value& object, std::string_view type,
   const std::string object_key = involved->api_version() + "\n" + involved->kind() + "\n" +
                                  involved->namespace_() + "\n" + involved->name() + "\n" +
                                  involved->uid();
-  if (is_rate_limited(object_key + "\n" + std::string(type))) return;
+  if (throttle(object_key + "\n" + std::string(type))) return;
   std::string key = object_key + "\n" + std::string(field_path) + "\n" + std::string(type) + "\n" +
                     std::string(reason);
   if (combine(key, message)) {

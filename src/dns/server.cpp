@@ -308,7 +308,7 @@ Task<void> Server::State::listen_for_upstream_nodes() {
     bool failed = false;
     for (const netlink::IpAddress& address : upstream_nodes.listen_addresses()) {
       if (listening.contains(address)) continue;
-      if (const Result<void> opened = open(address, wellknown::kClusterDnsNodePort); !opened) {
+      if (const Result<void> opened = open(address, wellknown::kClusterDnsHostPort); !opened) {
         log::error("dns", "failed to serve the nodes that run upstream's kubelet",
                    {{"error", opened.error()}});
         failed = true;

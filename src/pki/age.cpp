@@ -76,11 +76,11 @@ std::string derive_scrypt(std::string_view passphrase, std::string_view salt, in
   init_openssl();  // must precede other OpenSSL calls
   const std::string full = std::string(kSaltLabel) + std::string(salt);
   std::string out(32, '\0');
-  constexpr std::uint64_t kBlocks = 8;
+  constexpr std::uint64_t kBlockSize = 8;
   const std::uint64_t n = std::uint64_t{1} << static_cast<unsigned>(work);
-  const std::uint64_t memory = 128 * kBlocks * (n + 64);
+  const std::uint64_t memory = 128 * kBlockSize * (n + 64);
   ensure_openssl(EVP_PBE_scrypt(passphrase.data(), passphrase.size(), raw(full), full.size(), n,
-                                kBlocks, 1, memory, raw(out), out.size()) == 1,
+                                kBlockSize, 1, memory, raw(out), out.size()) == 1,
                  "scrypt");
   return out;
 }

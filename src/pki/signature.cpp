@@ -197,12 +197,12 @@ bool VerificationKey::verifies(std::string_view name, std::string_view message,
     signature = der;
   }
   const MdCtxPtr context(EVP_MD_CTX_new());
-  EVP_PKEY_CTX* key = nullptr;  // the context's
-  bool ok = EVP_DigestVerifyInit(context.get(), &key, algorithm->digest(), nullptr,
+  EVP_PKEY_CTX* key_context = nullptr;  // owned by `context`
+  bool ok = EVP_DigestVerifyInit(context.get(), &key_context, algorithm->digest(), nullptr,
                                  impl_->key.get()) == 1;
   if (ok && algorithm->kind == Kind::pss) {
-    ok = EVP_PKEY_CTX_set_rsa_padding(key, RSA_PKCS1_PSS_PADDING) == 1 &&
-         EVP_PKEY_CTX_set_rsa_pss_saltlen(key, RSA_PSS_SALTLEN_DIGEST) == 1;
+    ok = EVP_PKEY_CTX_set_rsa_padding(key_context, RSA_PKCS1_PSS_PADDING) == 1 &&
+         EVP_PKEY_CTX_set_rsa_pss_saltlen(key_context, RSA_PSS_SALTLEN_DIGEST) == 1;
   }
   ok = ok && EVP_DigestVerify(context.get(), octets(signature), signature.size(), octets(message),
                               message.size()) == 1;

@@ -14,12 +14,12 @@
 
 namespace skiff::api {
 
-// Returns the kind limited by `resource`, a key of spec.hard: pods for "requests.cpu",
+// Returns the API resource limited by `resource`, a key of spec.hard: pods for "requests.cpu",
 // deployments.apps for "count/deployments.apps". Returns nullopt for an unknown name.
-std::optional<GroupResource> quota_kind(std::string_view resource);
+std::optional<GroupResource> quota_group_resource(std::string_view resource);
 
 // Returns the quota usage of `object`, keyed like spec.hard.
-ResourceList quota_usage(const GroupResource& kind, const Value& object);
+ResourceList quota_usage(const GroupResource& group_resource, const Value& object);
 
 // Returns true if `resource`, a key of spec.hard, limits an extended resource. Its usage is that of
 // the pods plus claimed_extended_resources().
@@ -41,15 +41,16 @@ class QuotaTally {
   explicit QuotaTally(Value spec);
 
   const Value& spec() const noexcept { return spec_; }
-  // The kinds that the quota limits. Changes to other kinds need not be reported.
-  const std::set<GroupResource>& kinds() const noexcept { return kinds_; }
+  // The API resources that the quota limits. Changes to others need not be reported.
+  const std::set<GroupResource>& group_resources() const noexcept { return group_resources_; }
 
   // Records a create (`before` is null), update or delete (`after` is null). Returns true if used()
   // changed.
-  bool change(const GroupResource& kind, const Value* before, const Value* after);
+  bool change(const GroupResource& group_resource, const Value* before, const Value* after);
   // Returns the usage that a change would add, without recording it. Omits resources that would not
   // increase.
-  ResourceList increase(const GroupResource& kind, const Value* before, const Value* after) const;
+  ResourceList increase(const GroupResource& group_resource, const Value* before,
+                        const Value* after) const;
 
   // A CPU or memory quota requires every container to specify that resource. Returns the missing
   // entries, as "limits.cpu for: log,web; requests.memory for: log", or "" if there are none.
@@ -70,11 +71,11 @@ class QuotaTally {
     ResourceList usage;
   };
   // Returns the usage of `object` under this quota; empty if the scopes exclude it.
-  ResourceList usage_of(const GroupResource& kind, const Value& object) const;
+  ResourceList usage_of(const GroupResource& group_resource, const Value& object) const;
   bool apply(const ResourceList& removed, const ResourceList& added);
 
   Value spec_;
-  std::set<GroupResource> kinds_;
+  std::set<GroupResource> group_resources_;
   ResourceList used_;
   std::map<std::string, TerminatingPod> terminating_;  // by UID: pods that are being deleted
 };

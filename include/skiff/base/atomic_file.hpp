@@ -55,7 +55,7 @@ class AtomicFile {
   std::string temporary_path_;
   UniqueFd fd_;
   std::uint64_t size_ = 0;
-  bool pending_ = false;  // the temporary file exists
+  bool temporary_exists_ = false;  // the temporary file exists
   bool synced_ = false;
 };
 

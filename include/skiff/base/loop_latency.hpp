@@ -34,7 +34,7 @@ class LoopLatency {
   Duration longest_at(TimePoint now) const noexcept;
 
   metrics::Histogram& iterations_;
-  TimePoint began_;
+  TimePoint iteration_start_;
   TimePoint minute_;                   // start of the current minute
   std::array<Duration, 2> longest_{};  // for the current and the previous minute
 };

@@ -32,7 +32,7 @@ class MemoryMonitor {
 
  private:
   void sample();
-  void measure_free_heap();
+  void trim_and_measure_heap();
 
   std::function<std::size_t()> machine_limit_;
   UniqueFd statm_;
@@ -40,7 +40,7 @@ class MemoryMonitor {
   std::size_t resident_limit_ = SIZE_MAX, data_limit_ = SIZE_MAX, address_limit_ = SIZE_MAX;
   std::size_t limit_ = 0;
   std::size_t available_ = 0;
-  std::size_t heap_free_ = 0, heap_used_ = 0;  // as of the last measure_free_heap()
+  std::size_t heap_free_ = 0, heap_used_ = 0;  // as of the last trim_and_measure_heap()
 };
 
 // Code::too_many_requests with a retry delay: the request may succeed once memory is released.

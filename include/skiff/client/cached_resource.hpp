@@ -61,7 +61,7 @@ class CachedResource : public TypedInformer<T> {
                                 std::move(status).release(), outcome);
   }
 
-  // Both make no request if the object needs no change. Removal succeeds if the object is gone.
+  // Neither makes a request if the object needs no change. Removal succeeds if the object is gone.
   Task<Result<void>> add_finalizer(const Ptr<T>& object, std::string_view finalizer,
                                    Outcome* outcome) const {
     return detail::store_finalizer(*client_, this->untyped(), object.object(),

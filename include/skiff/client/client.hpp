@@ -117,7 +117,7 @@ class Client {
   virtual Task<std::vector<Result<ObjectPtr>>> batch(std::vector<Write> writes) = 0;
 };
 
-// The resources skiff's own components use.
+// Commonly used resources. ref_of<T>() gives that of any built-in kind.
 namespace resources {
 inline const Ref kPods{"", "v1", "pods"};
 inline const Ref kServices{"", "v1", "services"};

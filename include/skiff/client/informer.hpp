@@ -64,7 +64,7 @@ class InformerFactory {
   void start(TaskGroup& group);
   Task<void> wait_synced();
   // Keeps what handlers refer to alive as long as the informers.
-  void keep(std::shared_ptr<void> resource) { kept_.push_back(std::move(resource)); }
+  void keep(std::shared_ptr<void> state) { kept_.push_back(std::move(state)); }
 
  private:
   Env env_;

@@ -91,7 +91,7 @@ struct LeafOptions {
   bool client = false;                    // extended key usage clientAuth
   Duration lifetime = std::chrono::hours(24 * 365);
   Duration backdate = std::chrono::hours(1);  // how long before now the validity period starts
-  bool valid_from_epoch = false;  // notBefore is 1970, so that a clock that is behind accepts it
+  bool valid_from_epoch = false;  // notBefore is the CA's (1970 for skiff's), for slow clocks
 };
 
 // Signs certificates. Copies share the key.

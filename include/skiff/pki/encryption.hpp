@@ -26,7 +26,7 @@
 
 namespace skiff::pki {
 
-// The encryption keys, newest first. The first encrypts; all decrypt. Immutable and thread-safe.
+// An ordered list of keys. The first encrypts; all decrypt. Immutable and thread-safe.
 // Copies share the keys, which are wiped from memory when the last copy is destroyed.
 class EncryptionKeys {
  public:

@@ -16,7 +16,7 @@ inline constexpr std::string_view kSkiffVersionMark = "+skiff";
 
 // The port of cluster DNS on cluster_dns_addresses(). It is privileged, so that no ordinary user
 // can answer queries while skiff is stopped.
-inline constexpr std::uint16_t kClusterDnsNodePort = 753;
+inline constexpr std::uint16_t kClusterDnsHostPort = 753;
 
 // False until a kubelet has reported the node's status, and for simulated nodes.
 bool runs_upstream_kubelet(api::corev1::Node node);

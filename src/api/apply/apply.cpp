@@ -16,7 +16,7 @@ constexpr std::string_view kLastApplied = "kubectl.kubernetes.io/last-applied-co
 constexpr std::size_t kMaxAnnotationsBytes = 256U << 10U;  // the same limit as in validation
 
 // Identity and system metadata fields have no manager.
-const FieldSet& unowned_fields() {
+const FieldSet& untracked_fields() {
   static constexpr std::array<std::string_view, 11> kNames{"apiVersion",
                                                            "kind",
                                                            "metadata.name",
@@ -107,7 +107,7 @@ void take_ownership(Manager manager, std::string_view now, Changes& changes, Man
   }
   managers.resize(kept);
   manager.fields = changes.take(manager.api_version);
-  manager.fields.subtract(unowned_fields());
+  manager.fields.subtract(untracked_fields());
   if (manager.fields.empty()) return;
   manager.time = now;
   if (Manager* same = find_manager(managers, manager)) {
@@ -177,7 +177,7 @@ class Applier {
     Manager manager = manager_of(write_, true);
     manager.fields = fields_of(config_, shape);
     manager.fields.subtract_trees(FieldSet::of(write_.ignored));
-    manager.fields.subtract(unowned_fields());
+    manager.fields.subtract(untracked_fields());
     std::optional<Manager> last;
     if (Manager* before = find_manager(managers_, manager)) {
       last = std::move(*before);
@@ -281,7 +281,7 @@ class Applier {
   Value add_back_owned_items(Value merged, const Value& pruned,
                              std::string_view api_version) const {
     const Shape shape = Shape::of(*type_in(api_version));
-    FieldSet owned = unowned_fields();  // metadata stays when its last owned field is removed
+    FieldSet owned = untracked_fields();  // metadata stays when its last owned field is removed
     for (const Manager& m : managers_) {
       if (m.api_version == api_version) owned.add(m.fields);
     }
@@ -350,7 +350,7 @@ Result<void> check_configuration(const FieldWrite& write, const Value& config) {
 
 // Returns the fields set by client-side apply that still match the live object. kubectl may take
 // them over without a conflict.
-FieldSet applied_by_client(const FieldWrite& write, const Value& live) {
+FieldSet client_side_applied_fields(const FieldWrite& write, const Value& live) {
   const Result<Value> last = parse_json(ObjectView(live).annotations()[kLastApplied]);
   if (!last || metav1::TypeMeta(*last).api_version() != write.api_version) return {};
   if (!validate_typed(*last, *write.type).empty()) return {};
@@ -417,7 +417,7 @@ Result<Applied> apply_configuration(const FieldWrite& write, const Value* live,
   std::optional<Applier> applier(std::in_place, write, before, config, *managers);
   Managers conflicts = applier->run(force);
   if (!conflicts.empty() && is_kubectl) {
-    const FieldSet allowed = applied_by_client(write, before);
+    const FieldSet allowed = client_side_applied_fields(write, before);
     for (Manager& m : conflicts) m.fields.subtract(allowed);
     std::erase_if(conflicts, [](const Manager& m) { return m.fields.empty(); });
     if (conflicts.empty()) {

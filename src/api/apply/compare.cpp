@@ -159,7 +159,7 @@ void diff_items(const Value* before, const Value* after, const Shape& shape, Dif
   };
   const std::vector<Item> old_side = sorted(before);
   const std::vector<Item> new_side = sorted(after);
-  const auto run = [](std::span<const Item> items, std::string_view step) {
+  const auto matching_prefix = [](std::span<const Item> items, std::string_view step) {
     std::size_t n = 0;
     while (n < items.size() && items[n].step == step) ++n;
     return items.first(n);
@@ -168,8 +168,8 @@ void diff_items(const Value* before, const Value* after, const Shape& shape, Dif
     const bool old = a.empty() || (!b.empty() && std::string_view(b.front().step) <=
                                                      std::string_view(a.front().step));
     const Name step = old ? b.front().step : a.front().step;
-    const auto from = run(b, step);
-    const auto to = run(a, step);
+    const auto from = matching_prefix(b, step);
+    const auto to = matching_prefix(a, step);
     b = b.subspan(from.size());
     a = a.subspan(to.size());
     NodeDifference node = diff_item(from, to, shape.item());

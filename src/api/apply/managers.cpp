@@ -101,13 +101,13 @@ void cap_updaters(Managers& managers) {
     if (!managers[i].is_apply) updaters.push_back(i);
   }
   if (updaters.size() <= kMaxUpdaters) return;
-  const auto age = [&](std::size_t i) {
+  const auto sort_key = [&](std::size_t i) {
     const Manager& m = managers[i];
     return std::make_tuple(m.name != kAncientChanges, std::string_view(m.time),
                            std::string_view(m.name));
   };
   std::sort(updaters.begin(), updaters.end(),
-            [&](std::size_t a, std::size_t b) { return age(a) < age(b); });
+            [&](std::size_t a, std::size_t b) { return sort_key(a) < sort_key(b); });
   std::size_t left = updaters.size();
   // Merge entries into the oldest one of their API version until the limit is met.
   std::vector<Manager*> oldest;

@@ -117,9 +117,9 @@ class Checker {
         here = here->inner.front().get();
       } else {
         const auto field = here->fields.find(step);
-        const bool value = select_has_value_size_ && here->kind == Kind::map;
-        if (field == here->fields.end() && !value) return std::nullopt;
-        here = value ? here->inner.back().get() : field->second.get();
+        const bool is_map_value = select_has_value_size_ && here->kind == Kind::map;
+        if (field == here->fields.end() && !is_map_value) return std::nullopt;
+        here = is_map_value ? here->inner.back().get() : field->second.get();
       }
     }
     return Range{0, here->max_size};
@@ -220,10 +220,10 @@ class Checker {
   Result<TypePtr> result_of(const Node& n, std::string_view function, bool method,
                             const std::vector<ExprInfo>& arguments) const {
     TypePtr result;
-    bool any = false;
+    bool has_candidate = false;
     for (const Signature& s : signatures_of(function)) {
       if (s.method != method || s.arguments.size() != arguments.size()) continue;
-      any = true;
+      has_candidate = true;
       Parameters parameters;
       bool fits = true;
       for (std::size_t i = 0; i < arguments.size() && fits; ++i) {
@@ -235,7 +235,7 @@ class Checker {
       result = std::move(type);
     }
     if (result) return result;
-    if (!any) return plain_type(Kind::dyn);
+    if (!has_candidate) return plain_type(Kind::dyn);
     std::string given = method ? arguments.front().type->text() + ".(" : "(";
     for (std::size_t i = method ? 1 : 0; i < arguments.size(); ++i) {
       if (!given.ends_with('(')) given += ", ";
@@ -286,15 +286,15 @@ class Checker {
     return apply(n, n.text, n.method, std::move(arguments));
   }
 
-  // Checks the type `next` of an element against `all`, the common type so far, or sets that.
-  Result<void> unify(const Node& n, const TypePtr& next, TypePtr& all) const {
-    if (!all || all->kind == Kind::dyn) {
-      all = next;
+  // Checks the type `next` of an element against `common`, the type so far, or sets that.
+  Result<void> unify(const Node& n, const TypePtr& next, TypePtr& common) const {
+    if (!common || common->kind == Kind::dyn) {
+      common = next;
       return {};
     }
     Parameters none;
-    if (accepts(all, next, none)) return {};
-    return type_error(n, "expected type '" + all->text() + "' but found '" + next->text() + "'");
+    if (accepts(common, next, none)) return {};
+    return type_error(n, "expected type '" + common->text() + "' but found '" + next->text() + "'");
   }
 
   Result<ExprInfo> list(const Node& n) {

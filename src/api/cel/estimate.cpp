@@ -10,7 +10,7 @@ using Kind = Type::Kind;
 constexpr double kTraversal = 0.1;  // for each character
 constexpr double kPattern = 0.25;   // for each character of a regular expression
 constexpr std::uint64_t kAccessCheck = 350'000;
-constexpr double kMaxFormatLength = 128;
+constexpr double kMaxFormatRegexLength = 128;
 
 Range traversal(const Range& size) { return size.times(kTraversal); }
 
@@ -18,7 +18,7 @@ enum class Cost : std::uint8_t {
   access,          // an authorizer check
   text,            // one traversal of the first argument
   text_transform,  // the same, with a result of similar length
-  text_twice,      // one traversal of it and one of the result
+  text_twice,      // two traversals of the first argument
   elements,        // one traversal of a list and its strings
   comparison,      // linear in the shorter operand
   pattern,         // a regular expression over a text
@@ -262,7 +262,7 @@ CallEstimate cost_of_call(std::string_view function, bool method, std::span<cons
     case Cost::join:
       return estimate_join(a);
     case Cost::format:
-      return {traversal(a[1].size_or_unknown()).times(kMaxFormatLength * kPattern), {}};
+      return {traversal(a[1].size_or_unknown()).times(kMaxFormatRegexLength * kPattern), {}};
     case Cost::list_copy:
       if (kind == Kind::string) break;
       return list_copy(function, a);

@@ -24,8 +24,8 @@ constexpr char kSubresource[] = "subresource";
 constexpr char kNamespace[] = "namespace";
 constexpr char kName[] = "name";
 constexpr char kPath[] = "path";
-constexpr char kFields[] = "fieldSelector";
-constexpr char kLabels[] = "labelSelector";
+constexpr char kFieldSelector[] = "fieldSelector";
+constexpr char kLabelSelector[] = "labelSelector";
 
 Result<Data> service_account(EvalContext&, Arguments a) {
   const Opaque* authorizer = opaque_of(a[0], Opaque::Kind::authorizer);
@@ -56,8 +56,8 @@ Result<Data> check_access(EvalContext& context, Arguments a) {
   request.subresource = part(kSubresource);
   request.ns = part(kNamespace);
   request.name = part(kName);
-  request.field_selector = part(kFields);
-  request.label_selector = part(kLabels);
+  request.field_selector = part(kFieldSelector);
+  request.label_selector = part(kLabelSelector);
   request.user = part("user");
   const bool allowed = context.bindings.authorizer(request);
   return make_opaque({Opaque::Kind::decision, allowed ? "allowed" : "denied", {}});
@@ -69,7 +69,7 @@ Result<Data> allowed(EvalContext&, Arguments a) {
   return Data(decision->text == "allowed");
 }
 
-Result<Data> empty_reason(EvalContext&, Arguments a) {
+Result<Data> empty_decision_text(EvalContext&, Arguments a) {
   if (!opaque_of(a[0], Opaque::Kind::decision)) return no_overload();
   return Data(std::string());
 }
@@ -86,13 +86,13 @@ constexpr FunctionEntry kAccessTable[] = {
     {"namespace", true, 1, 1, with<kNamespace>},
     {"name", true, 1, 1, with<kName>},
     {"path", true, 1, 1, with<kPath>},
-    {"fieldSelector", true, 1, 1, with<kFields>},
-    {"labelSelector", true, 1, 1, with<kLabels>},
+    {"fieldSelector", true, 1, 1, with<kFieldSelector>},
+    {"labelSelector", true, 1, 1, with<kLabelSelector>},
     {"serviceAccount", true, 2, 2, service_account},
     {"check", true, 1, 1, check_access},
     {"allowed", true, 0, 0, allowed},
-    {"reason", true, 0, 0, empty_reason},
-    {"error", true, 0, 0, empty_reason},
+    {"reason", true, 0, 0, empty_decision_text},
+    {"error", true, 0, 0, empty_decision_text},
     {"errored", true, 0, 0, errored},
 };
 

@@ -61,12 +61,12 @@ Result<std::shared_ptr<const Regex>> regex_for(EvalContext& context, Arguments a
   if (!is_small_regex(*pattern)) LoopAllowance::charge(SIZE_MAX);
   // Only the rules of CRDs have a schema, and only they always run on worker threads.
   const RegexUse use = context.bindings.schema != nullptr ? RegexUse::schema : RegexUse::expression;
-  std::size_t compiling = 0;
-  auto regex = Regex::cached(*pattern, use, &compiling);
+  std::size_t compile_cost = 0;
+  auto regex = Regex::cached(*pattern, use, &compile_cost);
   // The valid patterns of an ordinary expression must fit, or the result would depend on what the
   // cache holds. Worker threads can allow more, because they have a time limit.
   const std::size_t max_charge = kExpressionBudget / 10 * (use == RegexUse::schema ? 1 : 4);
-  WorkMeter::charge(std::min(compiling, max_charge) * WorkMeter::kPerCostUnit);
+  WorkMeter::charge(std::min(compile_cost, max_charge) * WorkMeter::kPerCostUnit);
   if (regex->get() == nullptr) return evaluation_error(regex->error());
   WorkMeter::charge(regex->match_steps(*s));
   return regex;
@@ -440,11 +440,11 @@ Result<Data> quote(EvalContext& context, Arguments a) {
   const auto* s = a[0].get<std::string>();
   if (!s) return no_overload();
   context.charge_cost(s->size() / 10);
-  constexpr std::string_view kPlain = "\a\b\f\n\r\t\v\\\"";
+  constexpr std::string_view kSpecial = "\a\b\f\n\r\t\v\\\"";
   constexpr std::string_view kEscaped = "abfnrtv\\\"";
   std::string out = "\"";
   for (const char c : *s) {
-    const std::size_t at = kPlain.find(c);
+    const std::size_t at = kSpecial.find(c);
     if (at != std::string_view::npos) out += '\\';
     out += at == std::string_view::npos ? c : kEscaped[at];
   }

@@ -113,22 +113,22 @@ class Lexer {
     const bool hex = peek() == '0' && (peek(1) == 'x' || peek(1) == 'X');
     if (hex) at_ += 2;
     const std::size_t begin = at_;
-    bool fraction = false;
+    bool is_double = false;
     while (hex ? hex_digit(peek()) >= 0 : is_digit(peek())) ++at_;
     if (!hex && peek() == '.' && is_digit(peek(1))) {
-      fraction = true;
+      is_double = true;
       ++at_;
       while (is_digit(peek())) ++at_;
     }
     if (!hex && (peek() == 'e' || peek() == 'E')) {
-      fraction = true;
+      is_double = true;
       ++at_;
       if (peek() == '+' || peek() == '-') ++at_;
       while (is_digit(peek())) ++at_;
     }
     const char* first = text_.data() + begin;
     const char* last = text_.data() + at_;
-    if (fraction) {
+    if (is_double) {
       double d = 0;
       if (std::from_chars(first, last, d).ec != std::errc())
         return syntax_error("invalid double literal");

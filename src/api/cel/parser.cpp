@@ -291,9 +291,9 @@ class Parser {
         return m.name == name && m.variables == variables && m.bodies == bodies;
       });
     };
-    const bool any = std::any_of(std::begin(kMacros), std::end(kMacros),
-                                 [&](const MacroShape& m) { return m.name == name; });
-    if (!any || names.empty()) return NodePtr();
+    const bool is_macro_name = std::any_of(std::begin(kMacros), std::end(kMacros),
+                                           [&](const MacroShape& m) { return m.name == name; });
+    if (!is_macro_name || names.empty()) return NodePtr();
     // `x.map(a, b, c)` may have one variable and two bodies, or two and one: kMacros decides.
     const std::size_t arguments = count_arguments();
     while (!names.empty() && !known(names.size(), arguments - names.size())) names.pop_back();

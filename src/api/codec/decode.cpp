@@ -154,8 +154,8 @@ std::string cannot_convert(const Value& v, Kind wanted, const std::string& go) {
   if (wanted == Kind::object) return "cannot restore struct from: " + std::string(given);
   const bool text = wanted == Kind::string || wanted == Kind::duration;
   // The converter has a separate message for conversions that Go allows but it refuses.
-  const bool related = text ? v.is_int() : wanted != Kind::boolean && v.is_number();
-  if (related) return "cannot convert " + std::string(given) + " to " + go;
+  const bool convertible_in_go = text ? v.is_int() : wanted != Kind::boolean && v.is_number();
+  if (convertible_in_go) return "cannot convert " + std::string(given) + " to " + go;
   return "unrecognized type: " + (text ? std::string("string") : go);
 }
 

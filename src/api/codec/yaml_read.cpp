@@ -20,7 +20,7 @@ namespace {
 
 // Limit on alias expansion per stream, in values and 32-byte string chunks. It stops a billion
 // laughs attack at about 25 MB.
-constexpr std::size_t kMaxCopied = 250'000;
+constexpr std::size_t kMaxExpansion = 250'000;
 // libyaml visits every open flow collection for each token, so events are charged for their depth.
 constexpr std::size_t kFreeNesting = 24;
 constexpr std::size_t kMaxNestingCost = 16'000'000;
@@ -72,7 +72,7 @@ class Reader {
   };
   using Event = std::unique_ptr<yaml_event_t, void (*)(yaml_event_t*)>;
 
-  Result<bool> pull(yaml_event_t& event);
+  Result<bool> parse_event(yaml_event_t& event);
   Error parser_error() const;
   Error error(const yaml_event_t& event, std::string_view what) const;
 
@@ -93,7 +93,7 @@ class Reader {
   std::vector<std::string>* duplicates_;
   std::vector<Frame> frames_;
   std::unordered_map<std::string, std::optional<Value>> anchors_;  // empty: still open
-  std::size_t copied_ = 0;
+  std::size_t expansion_ = 0;
   Budget nesting_{kMaxNestingCost};
   std::optional<Value> root_;
 };
@@ -126,7 +126,7 @@ Error Reader::error(const yaml_event_t& event, std::string_view what) const {
                                       std::string(what)};
 }
 
-Result<bool> Reader::pull(yaml_event_t& event) {
+Result<bool> Reader::parse_event(yaml_event_t& event) {
   if (yaml_parser_parse(&parser_, &event) != 1) return parser_error();
   return event.type != YAML_NO_EVENT;
 }
@@ -136,7 +136,7 @@ Result<bool> Reader::next(Value& document) {
   anchors_.clear();
   for (;;) {
     yaml_event_t raw{};
-    SKIFF_TRY(const bool more, pull(raw));
+    SKIFF_TRY(const bool more, parse_event(raw));
     const Event event(&raw, yaml_event_delete);
     if (!more || raw.type == YAML_STREAM_END_EVENT) return false;
     if (raw.type == YAML_DOCUMENT_END_EVENT) {
@@ -247,8 +247,8 @@ Result<void> Reader::alias(const yaml_event_t& event) {
   const auto found = anchors_.find(name);
   if (found == anchors_.end()) return error(event, "unknown anchor '" + name + "' referenced");
   if (!found->second) return error(event, "anchor '" + name + "' value contains itself");
-  copied_ += expansion_cost(*found->second);
-  if (copied_ > kMaxCopied) return error(event, "document contains excessive aliasing");
+  expansion_ += expansion_cost(*found->second);
+  if (expansion_ > kMaxExpansion) return error(event, "document contains excessive aliasing");
   Value v = *found->second;
   if (frames_.size() + v.depth() > limits_.max_depth) {
     return error(event, "exceeded max depth of " + std::to_string(limits_.max_depth));
@@ -275,8 +275,8 @@ Result<void> Reader::alias(const yaml_event_t& event) {
 
 Result<void> Reader::define_anchor(const yaml_event_t& event, const std::string& anchor,
                                    const Value& v) {
-  copied_ += expansion_cost(v);
-  if (copied_ > kMaxCopied) return error(event, "document contains excessive aliasing");
+  expansion_ += expansion_cost(v);
+  if (expansion_ > kMaxExpansion) return error(event, "document contains excessive aliasing");
   anchors_[anchor] = v;
   return {};
 }

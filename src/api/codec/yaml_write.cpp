@@ -184,9 +184,9 @@ class Emitter {
   void string(std::string_view s) {
     const YamlTag tag = resolve_yaml(s).tag;
     const bool plain = tag == YamlTag::string && !is_base60(s);
-    const bool lines = s.find('\n') != std::string_view::npos;
+    const bool multiline = s.find('\n') != std::string_view::npos;
     scalar(s, has_unicode_line_break(s) ? YAML_DOUBLE_QUOTED_SCALAR_STYLE
-              : lines                   ? YAML_LITERAL_SCALAR_STYLE
+              : multiline               ? YAML_LITERAL_SCALAR_STYLE
               : plain                   ? YAML_PLAIN_SCALAR_STYLE
                                         : YAML_DOUBLE_QUOTED_SCALAR_STYLE);
   }

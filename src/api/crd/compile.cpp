@@ -37,7 +37,7 @@ struct Definition {
   }
 };
 
-// Returns a compact copy of the schema with only the parts needed for decoding and validation.
+// Returns a compact copy of the schema without the descriptions of its fields.
 Value without_descriptions(const Value& schema) {
   if (!schema.is_object()) return schema;
   std::vector<Member> out;
@@ -93,7 +93,7 @@ Value trim_definition(CustomResourceDefinition crd) {
   return out;
 }
 
-const Value& any_schema() {
+const Value& preserve_all_schema() {
   static const Value kAnything =
       Value::object({{"type", "object"}, {"x-kubernetes-preserve-unknown-fields", true}});
   return kAnything;
@@ -203,7 +203,7 @@ void add_version(Definition& d, CustomResourceDefinitionVersion version) {
   Type& type = d.types.emplace_back();
   type.name = d.keep(definition_name(group, version.name(), kind));
   type.fields = type_and_object_meta_fields();
-  type.schema = schema.is_set() ? &schema.json() : &any_schema();
+  type.schema = schema.is_set() ? &schema.json() : &preserve_all_schema();
   add_kind(d, version);
 
   Resource& r = d.resources.emplace_back();

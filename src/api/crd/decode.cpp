@@ -8,7 +8,7 @@
 namespace skiff::api::custom {
 namespace {
 
-constexpr std::string_view kUnknown = "unknown field \"";
+constexpr std::string_view kUnknownFieldPrefix = "unknown field \"";
 
 bool is_type_or_object_meta(std::string_view member) {
   return member == "apiVersion" || member == "kind" || member == "metadata";
@@ -73,14 +73,15 @@ class Pruner {
     if (auto done = api::decode(object_meta(), value, &unknown); !done) return done.error();
     for (const std::string& u : unknown) {
       // `unknown field "labelz"` becomes `unknown field "metadata.labelz"`.
-      report(path_ + "." + u.substr(kUnknown.size(), u.size() - kUnknown.size() - 1));
+      report(path_ + "." +
+             u.substr(kUnknownFieldPrefix.size(), u.size() - kUnknownFieldPrefix.size() - 1));
     }
     return {};
   }
 
   void report(const std::string& path) {
     if (can_add_report(unknown_)) {
-      unknown_->push_back(std::string(kUnknown) + path + '"');
+      unknown_->push_back(std::string(kUnknownFieldPrefix) + path + '"');
     }
   }
 

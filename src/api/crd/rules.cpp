@@ -55,13 +55,13 @@ class RuleWalk {
       if (!budget_exceeded_) check(rule, {schema, value, old, path, unchanged});
     }
     for (const Member& m : value.members()) {
-      const Value* known = schema_of_member(schema, m.name);
-      if (!known) continue;
+      const Value* member_schema = schema_of_member(schema, m.name);
+      if (!member_schema) continue;
       const std::string name(m.name);
       const std::string here = JSONSchemaProps(schema).properties().contains(name)
                                    ? path + "." + name
                                    : path + "[" + name + "]";
-      walk(*known, m.value, old ? old->find(name) : nullptr, here, unchanged);
+      walk(*member_schema, m.value, old ? old->find(name) : nullptr, here, unchanged);
     }
     if (const Value& items = JSONSchemaProps(schema).items(); !items.is_null()) {
       unchanged = unchanged || (old && *old == value);

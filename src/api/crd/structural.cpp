@@ -286,10 +286,10 @@ class Checker {
                         const Path& structure_path, int depth) {
     if (depth > kMaxDepth) return errors_.forbidden(path, "must not be nested more than 64 deep");
     for (const std::string_view list : {"allOf", "anyOf", "oneOf"}) {
-      const Value& all = schema[list];
-      if (list == "anyOf" && is_int_or_string_choice(all)) continue;
+      const Value& branches = schema[list];
+      if (list == "anyOf" && is_int_or_string_choice(branches)) continue;
       std::size_t index = 0;
-      for (const Value& s : all.items()) {
+      for (const Value& s : branches.items()) {
         value_validation(at(child(path, list), index++), s, structure, structure_path, depth + 1);
       }
     }

@@ -332,14 +332,14 @@ class Validator {
     size(schema, "Properties", value.size(), path, out);
     for (const Member& m : value.members()) {
       if (out.full()) break;
-      const Value* known = schema["properties"].find(m.name);
-      if (!known) {
+      const Value* member_schema = schema["properties"].find(m.name);
+      if (!member_schema) {
         const Value& additional = schema["additionalProperties"];
         if (!additional.is_object()) continue;
-        known = &additional;
+        member_schema = &additional;
       }
       const Value* before = old ? old->find(m.name) : nullptr;
-      out.merge(check(*known, m.value, before, child_path(path, m.name)));
+      out.merge(check(*member_schema, m.value, before, child_path(path, m.name)));
     }
     for (const char* name : {"apiVersion", "kind"}) {
       if (!is_embedded(schema) || !value[name].as_string().empty()) continue;
@@ -388,9 +388,9 @@ void check_list_types(const Value& schema, const Value& value, const std::string
   StepLimit::check_time();
   if (value.is_object()) {
     for (const Member& m : value.members()) {
-      const Value* known = schema["properties"].find(m.name);
-      if (known) {
-        check_list_types(*known, m.value, child_path(path, m.name), errors);
+      const Value* member_schema = schema["properties"].find(m.name);
+      if (member_schema) {
+        check_list_types(*member_schema, m.value, child_path(path, m.name), errors);
       } else if (const Value& additional = schema["additionalProperties"]; additional.is_object()) {
         check_list_types(additional, m.value, path + "[" + std::string(m.name) + "]", errors);
       }

@@ -67,7 +67,7 @@ bool all(std::string_view s, F f) {
   return std::all_of(s.begin(), s.end(), f);
 }
 
-bool is_label(std::string_view s) noexcept {
+bool is_dns_label(std::string_view s) noexcept {
   return !s.empty() && is_lower_alnum(s.front()) && is_lower_alnum(s.back()) &&
          all(s, [](char c) { return is_lower_alnum(c) || c == '-'; });
 }
@@ -75,7 +75,7 @@ bool is_label(std::string_view s) noexcept {
 bool is_subdomain(std::string_view s) noexcept {
   for (;;) {
     auto dot = s.find('.');
-    if (!is_label(s.substr(0, dot))) return false;
+    if (!is_dns_label(s.substr(0, dot))) return false;
     if (dot == std::string_view::npos) return true;
     s.remove_prefix(dot + 1);
   }
@@ -138,7 +138,7 @@ std::string range_text(std::int64_t low, std::int64_t high) {
 ErrorMessages dns1123_label_errors(std::string_view s) {
   ErrorMessages out;
   if (s.size() > kMaxLabel) out.push_back(too_long(kMaxLabel));
-  if (is_label(s)) return out;
+  if (is_dns_label(s)) return out;
   out.emplace_back(is_subdomain(s) ? std::string_view("must not contain dots") : kLabelRule);
   return out;
 }
@@ -160,7 +160,7 @@ ErrorMessages wildcard_subdomain_errors(std::string_view s) {
 ErrorMessages dns1035_label_errors(std::string_view s) {
   ErrorMessages out;
   if (s.size() > kMaxLabel) out.push_back(too_long(kMaxLabel));
-  if (!is_label(s) || !is_lower(s.front())) out.emplace_back(kLabel1035Rule);
+  if (!is_dns_label(s) || !is_lower(s.front())) out.emplace_back(kLabel1035Rule);
   return out;
 }
 

@@ -481,7 +481,7 @@ constexpr std::array<Rule, 31> kRules{{
     {kRestricted, 25, kLatest, on_linux<seccomp_required>},
 }};
 
-constexpr std::string_view kLabels = "pod-security.kubernetes.io/";
+constexpr std::string_view kLabelPrefix = "pod-security.kubernetes.io/";
 
 void add_error(FieldErrors* errors, const std::string& label, const Value& value,
                std::string_view reason) {
@@ -490,7 +490,7 @@ void add_error(FieldErrors* errors, const std::string& label, const Value& value
 
 // Returns whether the label is present and valid.
 bool read_level(const Value& labels, std::string_view mode, Level& level, FieldErrors* errors) {
-  const std::string label = std::string(kLabels) + std::string(mode);
+  const std::string label = std::string(kLabelPrefix) + std::string(mode);
   const Value& value = labels[label];
   if (value.is_null()) return false;
   const std::string& text = value.as_string();
@@ -509,7 +509,7 @@ bool read_level(const Value& labels, std::string_view mode, Level& level, FieldE
 }
 
 void read_version(const Value& labels, std::string_view mode, int& minor, FieldErrors* errors) {
-  const std::string label = std::string(kLabels) + std::string(mode) + "-version";
+  const std::string label = std::string(kLabelPrefix) + std::string(mode) + "-version";
   const Value& value = labels[label];
   const std::string_view text = value.as_string();
   if (value.is_null()) return;
@@ -578,7 +578,7 @@ Policies policies_of(const Value& labels, FieldErrors* errors, const Policies& d
   read_level(labels, "warn", out.warn.level, errors);
   read_version(labels, "warn", out.warn.minor, errors);
   const auto has_label = [&](std::string_view name) {
-    return labels.has(std::string(kLabels) + std::string(name));
+    return labels.has(std::string(kLabelPrefix) + std::string(name));
   };
   if (enforces && !has_label("warn") && out.enforce.level > out.warn.level) {
     out.warn.level = out.enforce.level;

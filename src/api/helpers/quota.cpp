@@ -23,7 +23,9 @@ constexpr std::int64_t kMaxDevices = 32;
 
 const Quantity kOne = Quantity::of(1);
 
-bool is_pods(const GroupResource& kind) { return kind.group.empty() && kind.resource == "pods"; }
+bool is_pods(const GroupResource& group_resource) {
+  return group_resource.group.empty() && group_resource.resource == "pods";
+}
 
 // Resources with a legacy quota name that predates the count/ prefix.
 bool has_legacy_quota_name(std::string_view plural) {
@@ -34,9 +36,9 @@ bool has_legacy_quota_name(std::string_view plural) {
   return false;
 }
 
-std::string count_name(const GroupResource& kind) {
-  std::string name = std::string(kCount) + kind.resource;
-  if (!kind.group.empty()) name += "." + kind.group;
+std::string count_name(const GroupResource& group_resource) {
+  std::string name = std::string(kCount) + group_resource.resource;
+  if (!group_resource.group.empty()) name += "." + group_resource.group;
   return name;
 }
 
@@ -147,15 +149,15 @@ std::vector<std::string> attribute_classes(corev1::PersistentVolumeClaim claim) 
 }
 
 // `scope`: {scopeName, operator, values}.
-bool in_scope(const GroupResource& kind, const Value& object, const Value& scope) {
+bool in_scope(const GroupResource& group_resource, const Value& object, const Value& scope) {
   using Scope = corev1::ResourceQuotaScope;
   const Scope name = corev1::ScopedResourceSelectorRequirement(scope).scope_name();
   if (name == Scope::kVolumeAttributesClass) {
-    return kind.resource == "persistentvolumeclaims" &&
+    return group_resource.resource == "persistentvolumeclaims" &&
            scope_selects(scope, name.str(),
                          attribute_classes(corev1::PersistentVolumeClaim(object)));
   }
-  if (!is_pods(kind)) return false;
+  if (!is_pods(group_resource)) return false;
   const corev1::Pod pod(object);
   const bool has_deadline =
       pod.spec().has_active_deadline_seconds() && pod.spec().active_deadline_seconds() >= 0;
@@ -171,20 +173,22 @@ bool in_scope(const GroupResource& kind, const Value& object, const Value& scope
                        priority.empty() ? std::vector<std::string>() : std::vector{priority});
 }
 
-bool in_all_scopes(const GroupResource& kind, const Value& object, corev1::ResourceQuotaSpec spec) {
+bool in_all_scopes(const GroupResource& group_resource, const Value& object,
+                   corev1::ResourceQuotaSpec spec) {
   for (const auto name : spec.scopes()) {
     Value scope;
     edit<corev1::ScopedResourceSelectorRequirement>(scope).set_scope_name(name).set_operator(
         "Exists");
-    if (!in_scope(kind, object, scope)) return false;
+    if (!in_scope(group_resource, object, scope)) return false;
   }
-  return std::ranges::all_of(spec.scope_selector().match_expressions(),
-                             [&](auto scope) { return in_scope(kind, object, scope.json()); });
+  return std::ranges::all_of(spec.scope_selector().match_expressions(), [&](auto scope) {
+    return in_scope(group_resource, object, scope.json());
+  });
 }
 
 }  // namespace
 
-std::optional<GroupResource> quota_kind(std::string_view resource) {
+std::optional<GroupResource> quota_group_resource(std::string_view resource) {
   if (resource.starts_with(kCount)) {
     resource.remove_prefix(kCount.size());
     const std::size_t dot = resource.find('.');
@@ -206,25 +210,25 @@ std::optional<GroupResource> quota_kind(std::string_view resource) {
   return std::nullopt;
 }
 
-ResourceList quota_usage(const GroupResource& kind, const Value& object) {
-  ResourceList out{{count_name(kind), kOne}};
-  if (kind.group == "resource.k8s.io" && kind.resource == "resourceclaims")
+ResourceList quota_usage(const GroupResource& group_resource, const Value& object) {
+  ResourceList out{{count_name(group_resource), kOne}};
+  if (group_resource.group == "resource.k8s.io" && group_resource.resource == "resourceclaims")
     add_devices(resourcev1::ResourceClaim(object), out);
-  if (!kind.group.empty()) return out;
-  if (kind.resource == "pods") {
+  if (!group_resource.group.empty()) return out;
+  if (group_resource.resource == "pods") {
     add_pod(object, out);
     return out;
   }
-  if (has_legacy_quota_name(kind.resource)) out[kind.resource] = kOne;
-  if (kind.resource == "services") add_service(corev1::Service(object), out);
-  if (kind.resource == "persistentvolumeclaims")
+  if (has_legacy_quota_name(group_resource.resource)) out[group_resource.resource] = kOne;
+  if (group_resource.resource == "services") add_service(corev1::Service(object), out);
+  if (group_resource.resource == "persistentvolumeclaims")
     add_claim(corev1::PersistentVolumeClaim(object), out);
   return out;
 }
 
 bool is_extended_quota(std::string_view resource) {
   return resource.starts_with(kRequests) && resource.find('/') != std::string_view::npos &&
-         quota_kind(resource) == GroupResource{"", "pods"};
+         quota_group_resource(resource) == GroupResource{"", "pods"};
 }
 
 ResourceList claimed_extended_resources(
@@ -264,17 +268,18 @@ ResourceList claimed_extended_resources(
 
 QuotaTally::QuotaTally(Value spec) : spec_(std::move(spec)) {
   for (const Member& m : corev1::ResourceQuotaSpec(spec_).hard().members()) {
-    auto kind = quota_kind(m.name);
-    if (!kind) continue;
-    kinds_.insert(std::move(*kind));
+    auto group_resource = quota_group_resource(m.name);
+    if (!group_resource) continue;
+    group_resources_.insert(std::move(*group_resource));
     used_.emplace(m.name, Quantity());
   }
 }
 
-ResourceList QuotaTally::usage_of(const GroupResource& kind, const Value& object) const {
-  if (!kinds_.contains(kind) || !in_all_scopes(kind, object, corev1::ResourceQuotaSpec(spec_)))
+ResourceList QuotaTally::usage_of(const GroupResource& group_resource, const Value& object) const {
+  if (!group_resources_.contains(group_resource) ||
+      !in_all_scopes(group_resource, object, corev1::ResourceQuotaSpec(spec_)))
     return {};
-  ResourceList usage = quota_usage(kind, object);
+  ResourceList usage = quota_usage(group_resource, object);
   std::erase_if(usage, [&](const auto& entry) { return !used_.contains(entry.first); });
   return usage;
 }
@@ -286,27 +291,28 @@ bool QuotaTally::apply(const ResourceList& removed, const ResourceList& added) {
   return true;
 }
 
-bool QuotaTally::change(const GroupResource& kind, const Value* before, const Value* after) {
-  if (!kinds_.contains(kind)) return false;
+bool QuotaTally::change(const GroupResource& group_resource, const Value* before,
+                        const Value* after) {
+  if (!group_resources_.contains(group_resource)) return false;
   ResourceList removed;
   ResourceList added;
   if (before != nullptr) {
     // A terminating pod's usage may already have been released.
-    const auto at =
-        is_pods(kind) ? terminating_.find(object_meta(*before).uid()) : terminating_.end();
+    const auto at = is_pods(group_resource) ? terminating_.find(object_meta(*before).uid())
+                                            : terminating_.end();
     if (at == terminating_.end()) {
-      removed = usage_of(kind, *before);
+      removed = usage_of(group_resource, *before);
     } else {
       removed = std::move(at->second.usage);
       terminating_.erase(at);
     }
   }
   if (after != nullptr) {
-    added = usage_of(kind, *after);
+    added = usage_of(group_resource, *after);
     const auto metadata = object_meta(*after);
     const auto grace = metadata.deletion_grace_period_seconds();
     const auto deleted = parse_clamped_time(metadata.deletion_timestamp());
-    if (is_pods(kind) && deleted && metadata.has_deletion_grace_period_seconds() &&
+    if (is_pods(group_resource) && deleted && metadata.has_deletion_grace_period_seconds() &&
         !added.empty()) {
       const WallTime stuck = *deleted + clamped_seconds(grace);
       terminating_[metadata.uid()] = {stuck, added};
@@ -315,12 +321,12 @@ bool QuotaTally::change(const GroupResource& kind, const Value* before, const Va
   return apply(removed, added);
 }
 
-ResourceList QuotaTally::increase(const GroupResource& kind, const Value* before,
+ResourceList QuotaTally::increase(const GroupResource& group_resource, const Value* before,
                                   const Value* after) const {
   if (after == nullptr) return {};
-  ResourceList added = usage_of(kind, *after);
+  ResourceList added = usage_of(group_resource, *after);
   if (before != nullptr && !added.empty()) {
-    for (const auto& [name, quantity] : usage_of(kind, *before)) {
+    for (const auto& [name, quantity] : usage_of(group_resource, *before)) {
       if (const auto at = added.find(name); at != added.end()) at->second -= quantity;
     }
   }

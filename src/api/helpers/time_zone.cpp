@@ -27,8 +27,8 @@ std::int64_t big_endian(std::string_view bytes) {
 
 // The counts in a TZif header, and how long the data after it is.
 struct Header {
-  std::uint64_t is_utc;
-  std::uint64_t is_standard;
+  std::uint64_t utc_indicators;
+  std::uint64_t standard_indicators;
   std::uint64_t leaps;
   std::uint64_t transitions;
   std::uint64_t types;
@@ -36,7 +36,7 @@ struct Header {
 
   std::uint64_t size(std::uint64_t time) const {
     return transitions * (time + 1) + types * 6 + abbreviation_bytes + leaps * (time + 4) +
-           is_standard + is_utc;
+           standard_indicators + utc_indicators;
   }
 };
 
@@ -157,15 +157,15 @@ Result<TimeZone> TimeZone::parse(std::string_view text) {
   }
   if (text.size() < kHeaderBytes + h.size(time)) return corrupt_error("truncated");
   const std::string_view times = text.substr(kHeaderBytes);
-  const std::string_view kinds = times.substr(h.transitions * time);
-  const std::string_view types = kinds.substr(h.transitions);
+  const std::string_view type_indexes = times.substr(h.transitions * time);
+  const std::string_view types = type_indexes.substr(h.transitions);
   const auto offset = [&](std::size_t type) {
     return seconds(big_endian(types.substr(type * 6, 4)));
   };
   TimeZone zone;
   zone.initial_offset_ = offset(0);
   for (std::size_t i = 0; i < h.transitions; ++i) {
-    const auto type = static_cast<std::uint8_t>(kinds[i]);
+    const auto type = static_cast<std::uint8_t>(type_indexes[i]);
     const Second at{seconds(big_endian(times.substr(i * time, time)))};
     if (type >= h.types) return corrupt_error("an unknown type");
     if (i > 0 && at <= zone.transitions_.back().at) return corrupt_error("times out of order");

@@ -119,7 +119,7 @@ Result<Value> arrange(std::vector<Value> merged, const Order& wanted, const Orde
 
 // Returns the effective order of the live list: added elements take the positions of deleted ones.
 // This reproduces a client-visible effect of slice aliasing upstream.
-Order order_before(const Value* live, const Value* added, std::string_view merge_key) {
+Order effective_live_order(const Value* live, const Value* added, std::string_view merge_key) {
   std::vector<std::string> names;
   if (live == nullptr) return Order(std::move(names), merge_key);
   std::set<std::string> deleted;
@@ -250,7 +250,7 @@ Result<void> Merger::ordered_list(Value& original, Value& patch, const Type* typ
   if (added != nullptr) SKIFF_CHECK(check_order(*added, order, strategy.merge_key));
 
   if (!strategy.merge_key.empty()) SKIFF_CHECK(check_maps(order.items(), strategy.merge_key));
-  const Order before = order_before(live, added, strategy.merge_key);
+  const Order before = effective_live_order(live, added, strategy.merge_key);
   Value merged = live != nullptr ? std::move(*live) : Value::array();
   if (added != nullptr) {
     Value elements = std::move(*added);

@@ -16,7 +16,7 @@ namespace {
 
 static_assert(std::ranges::is_sorted(kFeatureGates, {}, &FeatureGate::name));
 static_assert(std::ranges::all_of(kFeatureGates, [](const FeatureGate& gate) {
-  return gate.stages.size() == kReleaseCount;
+  return gate.defaults.size() == kReleaseCount;
 }));
 
 const FeatureGate* find_gate(std::string_view name) {
@@ -31,9 +31,9 @@ const FeatureGate& known_gate(std::string_view name) {
 }
 
 bool default_value(const FeatureGate& gate, Release release) {
-  const std::size_t last = gate.stages.find_last_not_of('.', index_of(release));
+  const std::size_t last = gate.defaults.find_last_not_of('.', index_of(release));
   return gate.support != Support::missing && last != std::string_view::npos &&
-         (gate.stages[last] == '+' || gate.stages[last] == 'T');
+         (gate.defaults[last] == '+' || gate.defaults[last] == 'T');
 }
 
 bool is_enabled_in(const Emulation& emulation, std::string_view name) {
@@ -67,7 +67,7 @@ std::string drop_reason(const FeatureUse& use) {
   if (use.gate.empty()) return "its feature was removed from Kubernetes";
   const std::string gate(use.gate);
   const FeatureGate& row = known_gate(gate);
-  if (row.support == Support::missing && row.stages[index_of(release())] == '+')
+  if (row.support == Support::missing && row.defaults[index_of(release())] == '+')
     return "skiff does not implement the feature " + gate;
   if (selection().emulation.gates.contains(gate))
     return "the feature gate " + gate + " is disabled";
@@ -115,12 +115,12 @@ Result<GateSettings> parse_gate_settings(std::string_view text) {
 
 Result<void> check_gate(Release release, std::string_view name, bool enabled) {
   const FeatureGate* gate = find_gate(name);
-  const char stage = gate ? gate->stages[index_of(release)] : '.';
+  const char state = gate ? gate->defaults[index_of(release)] : '.';
   const std::string subject = "feature gate " + std::string(name);
-  if (stage == '.') return bad_request("Kubernetes " + release.text() + " has no " + subject);
+  if (state == '.') return bad_request("Kubernetes " + release.text() + " has no " + subject);
   if (enabled == default_value(*gate, release)) return {};
   const std::string stays = enabled ? "disabled" : "enabled";
-  if (stage == 'T' || stage == 'F')
+  if (state == 'T' || state == 'F')
     return bad_request(subject + " is always " + stays + " in Kubernetes " + release.text());
   if (gate->support == Support::switchable) return {};
   return bad_request(subject + " cannot be switched and stays " + stays);

@@ -17,7 +17,7 @@ struct FeatureGate {
   std::string_view name;
   // One character for each release, from kOldestRelease on: '+' or '-' is the default, 'T' or 'F'
   // a value that upstream has locked, and '.' means that the release has no such gate.
-  std::string_view stages;
+  std::string_view defaults;
   Support support = Support::fixed;
 };
 

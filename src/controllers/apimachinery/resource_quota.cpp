@@ -130,7 +130,7 @@ void ResourceQuotaController::close_source(const GroupResource& kind) {
     sources_.erase(kind);
   }
   std::erase_if(tallies_, [&](const auto& entry) {
-    if (!entry.second.kinds().contains(kind)) return false;
+    if (!entry.second.group_resources().contains(kind)) return false;
     queue_->add(entry.first);
     return true;
   });
@@ -142,7 +142,7 @@ void ResourceQuotaController::close_unused_sources() {
   for (const auto quota : quotas_.all()) {
     if (unused.empty()) break;
     const QuotaTally tally(quota->spec().json());
-    for (const GroupResource& kind : tally.kinds()) unused.erase(kind);
+    for (const GroupResource& kind : tally.group_resources()) unused.erase(kind);
   }
   for (const GroupResource& kind : unused) close_source(kind);
 }
@@ -195,7 +195,7 @@ Task<void> ResourceQuotaController::open_sources(std::set<GroupResource> kinds) 
 QuotaTally ResourceQuotaController::count(const std::string& ns,
                                           corev1::ResourceQuotaSpec spec) const {
   QuotaTally tally(spec.json());
-  for (const GroupResource& kind : tally.kinds()) {
+  for (const GroupResource& kind : tally.group_resources()) {
     const auto source = sources_.find(kind);
     if (source == sources_.end()) continue;
     for (const ObjectPtr& object : source->second->in_namespace(ns)) {
@@ -225,7 +225,7 @@ Task<Result<Outcome>> ResourceQuotaController::reconcile(NamespacedName key) {
   auto quota = quotas_.get(key);
   auto at = tallies_.find(key);
   if (quota && (at == tallies_.end() || !(at->second.spec() == quota->spec().json()))) {
-    std::set<GroupResource> kinds = QuotaTally(quota->spec().json()).kinds();
+    std::set<GroupResource> kinds = QuotaTally(quota->spec().json()).group_resources();
     co_await open_sources(std::move(kinds));
     // Count from the caches without yielding; events keep the totals current afterwards.
     quota = quotas_.get(key);
@@ -244,7 +244,7 @@ Task<Result<Outcome>> ResourceQuotaController::reconcile(NamespacedName key) {
 
   api::ResourceList used = tally.used();
   std::erase_if(used, [&](const auto& entry) {
-    return !sources_.contains(api::quota_kind(entry.first).value_or(GroupResource()));
+    return !sources_.contains(api::quota_group_resource(entry.first).value_or(GroupResource()));
   });
   add_claimed_devices(key.ns, used);
   Document<corev1::ResourceQuotaStatus> status;

@@ -128,7 +128,7 @@ class ClusterDnsController final : public LoopController {
       const std::set<std::string> servers = servers_for_upstream_nodes(family_of(address));
       const std::string name = dns_slice_name(*service, address);
       Document<EndpointSlice> remote =
-          empty_dns_slice(*service, address, name + "-servers", wellknown::kClusterDnsNodePort);
+          empty_dns_slice(*service, address, name + "-servers", wellknown::kClusterDnsHostPort);
       for (const std::string& server : servers) add_dns_endpoint(remote.edit(), server, true);
       Document<EndpointSlice> local = empty_dns_slice(*service, address, name, 53);
       add_dns_endpoint(local.edit(), address, servers.empty());

@@ -94,7 +94,7 @@ void QuotaUsage::recount(ResourceUsage& usage, Account* only) {
   for (auto& [name, account] : usage.accounts) {
     if (only != nullptr && only != &account) continue;
     account.tally = api::QuotaTally(account.tally.spec());
-    if (!account.tally.kinds().contains(usage.group_resource)) continue;
+    if (!account.tally.group_resources().contains(usage.group_resource)) continue;
     for (const ItemPtr& item : objects->items) {
       account.tally.change(usage.group_resource, nullptr, &object_of(item)->root());
     }
@@ -132,7 +132,7 @@ void QuotaUsage::update_accounts(ResourceUsage& usage, const std::vector<ItemPtr
     if (at == usage.accounts.end()) at = usage.accounts.try_emplace(std::string(name)).first;
     Account& account = at->second;
     account.tally = api::QuotaTally(spec);
-    if (account.tally.kinds().contains(usage.group_resource)) recount(usage, &account);
+    if (account.tally.group_resources().contains(usage.group_resource)) recount(usage, &account);
   }
   if (names.size() == usage.accounts.size()) return;
   std::erase_if(usage.accounts, [&](const auto& entry) { return !names.contains(entry.first); });

@@ -85,7 +85,7 @@ TEST_CASE("each quota resource name maps to one kind") {
   };
   for (const Row& row : rows) {
     INFO(row.name);
-    const auto kind = quota_kind(row.name);
+    const auto kind = quota_group_resource(row.name);
     const std::string got =
         !kind ? "" : kind->resource + (kind->group.empty() ? "" : "." + kind->group);
     CHECK(got == row.kind);
