@@ -52,19 +52,14 @@ class RuleChecker {
   void walk(const Path& path, const Value& schema, const WalkFrame& frame) {
     const JSONSchemaProps props(schema);
     if (!props.x_kubernetes_validations().empty()) check_schema_rules(path, schema, frame);
-    const std::string& map_type = props.x_kubernetes_map_type();
     for (const Member& m : props.properties().members()) {
       WalkFrame inner = frame;
       inner.root = is_embedded(m.value);
-      if (map_type == "atomic" && inner.uncorrelatable_path.empty())
-        inner.uncorrelatable_path = path;
       walk(key(child(path, "properties"), m.name), m.value, inner);
     }
     if (const Value& values = props.additional_properties(); values.is_object()) {
       WalkFrame inner = element_frame(frame, props.has_max_properties(), props.max_properties());
       inner.root = is_embedded(values);
-      if (map_type == "atomic" && inner.uncorrelatable_path.empty())
-        inner.uncorrelatable_path = path;
       walk(child(path, "additionalProperties"), values, inner);
     }
     if (const Value& items = props.items(); items.is_object()) {

@@ -187,6 +187,10 @@ TEST_CASE("CRD rules are type-checked against the schema") {
   const std::string bounded = R"({type: object, properties: {list: {type: array, maxItems: 10,
     items: {type: string, maxLength: 10, x-kubernetes-validations: [{rule: "self != ''"}]}}}})";
   CHECK(error_messages(bounded).empty());
+  const std::string atomic_parent = R"({type: object, properties: {ref: {type: object,
+    x-kubernetes-map-type: atomic, properties: {port: {type: integer,
+    x-kubernetes-validations: [{rule: "self == oldSelf"}]}}}}})";
+  CHECK(error_messages(atomic_parent).empty());
   const std::string endless = error_messages(
       "{type: object, properties: {list: {type: array, items: {type: string, "
       "x-kubernetes-validations: [{rule: \"self.contains(self)\"}]}}}}");
