@@ -25,7 +25,7 @@ netlink::Bytes port_bytes(std::uint16_t port) {
 
 netlink::Bytes address_bytes(const netlink::IpAddress& address) {
   netlink::Bytes bytes;
-  nft::append_part(bytes, address);
+  nft::append_address(bytes, address);
   return bytes;
 }
 

@@ -45,8 +45,8 @@ Task<Result<Revision>> EtcdLog::probe() {
   const Revision known = next_revision_ - 1;  // the watch may overtake the answer
   const auto response = co_await gateway_.probe(request);
   if (!response) co_return response.error();
-  if (cluster_.empty()) cluster_ = response->cluster;
-  if (response->cluster != cluster_) co_return mark_replaced("the cluster ID changed");
+  if (etcd_cluster_id_.empty()) etcd_cluster_id_ = response->cluster;
+  if (response->cluster != etcd_cluster_id_) co_return mark_replaced("the cluster ID changed");
   if (response->revision < known) {
     co_return mark_replaced("it is at revision " + std::to_string(response->revision) +
                             ", was at " + std::to_string(known));

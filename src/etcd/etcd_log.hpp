@@ -125,7 +125,7 @@ class EtcdLog final : public store::Log {
   bool full_ = false;             // according to the last write
   std::string connection_error_;  // the last reported connection error
   std::string watched_endpoint_;  // of the current or last watch
-  std::string cluster_;
+  std::string etcd_cluster_id_;
   std::string instance_;
   std::optional<Error> replaced_;        // permanent error: etcd was replaced
   Revision next_revision_ = 0;           // everything before was delivered

@@ -7,10 +7,10 @@
 namespace skiff::etcd {
 namespace {
 
-constexpr std::int64_t kFirstPage = 128;
-constexpr std::int64_t kMaxPage = 8192;
-constexpr std::size_t kSmallPage = 2U << 20U;  // bytes; pages grow while they are smaller
-constexpr std::size_t kLargePage = 8U << 20U;
+constexpr std::int64_t kInitialPageKeys = 128;
+constexpr std::int64_t kMaxPageKeys = 8192;
+constexpr std::size_t kSmallPageBytes = 2U << 20U;  // pages grow while they are smaller
+constexpr std::size_t kLargePageBytes = 8U << 20U;
 
 Error malformed_page() {
   return {Code::invalid, "etcd's response is malformed: a page without progress"};
@@ -46,7 +46,7 @@ Task<Result<EtcdLog::Listing>> EtcdLog::list(store::Range range, Revision at, st
   Listing out;
   out.revision = at;
   store::Range span = codec_.keys.objects(range);
-  std::int64_t page_size = kFirstPage;
+  std::int64_t page_size = kInitialPageKeys;
   for (;;) {
     RangeRequest request{span.begin, span.end, out.revision, page_size, false};
     const std::size_t wanted = limit == 0 ? 0 : limit - out.records.size();
@@ -58,7 +58,7 @@ Task<Result<EtcdLog::Listing>> EtcdLog::list(store::Range range, Revision at, st
     }
     if (!page) co_return page.error();
     if (out.revision == 0) out.revision = page->revision;
-    if (cluster_.empty()) cluster_ = page->cluster;
+    if (etcd_cluster_id_.empty()) etcd_cluster_id_ = page->cluster;
     std::size_t bytes = 0;
     for (const KeyValue& kv : page->kvs) {
       if (kv.key < span.begin || kv.key >= span.end) co_return malformed_page();
@@ -70,8 +70,8 @@ Task<Result<EtcdLog::Listing>> EtcdLog::list(store::Range range, Revision at, st
     }
     if (!page->more || (limit != 0 && out.records.size() >= limit)) break;
     if (page->kvs.empty()) co_return malformed_page();
-    if (bytes < kSmallPage) page_size = std::min(page_size * 2, kMaxPage);
-    if (bytes > kLargePage) page_size = std::max<std::int64_t>(page_size / 2, 1);
+    if (bytes < kSmallPageBytes) page_size = std::min(page_size * 2, kMaxPageKeys);
+    if (bytes > kLargePageBytes) page_size = std::max<std::int64_t>(page_size / 2, 1);
   }
   if (out.revision == 0) co_return malformed_page();
   co_return out;
@@ -114,7 +114,7 @@ Task<Result<void>> EtcdLog::claim_prefix() {
                                       "...): nothing was changed there"};
 }
 
-Task<Result<std::string>> read_cluster(Env env, EtcdOptions options) {
+Task<Result<std::string>> read_cluster_id(Env env, EtcdOptions options) {
   SKIFF_CO_CHECK(check_options(options));
   Gateway gateway(env, options);
   SKIFF_CO_CHECK(co_await check_prefix_is_own(&gateway, options.prefix));

@@ -18,8 +18,8 @@ std::string quoted(const Op& op) { return "\"" + op.key + "\""; }
 // Returns the error if the key's state violates the Op's precondition (store::Op::expect).
 std::optional<Error> rejection(const Op& op, bool exists, Revision modified) {
   const bool erase = op.type == Op::Type::erase;
-  const bool wanted = op.expect ? *op.expect != 0 : erase;
-  if (!exists && (wanted || erase)) return Error{Code::not_found, quoted(op) + " not found"};
+  const bool must_exist = op.expect ? *op.expect != 0 : erase;
+  if (!exists && (must_exist || erase)) return Error{Code::not_found, quoted(op) + " not found"};
   if (!exists || !op.expect || *op.expect == modified) return std::nullopt;
   if (*op.expect == 0) return Error{Code::already_exists, quoted(op) + " already exists"};
   return Error{Code::conflict, quoted(op) + " is at revision " + std::to_string(modified) +
@@ -51,8 +51,9 @@ Task<std::vector<Result<Revision>>> EtcdLog::forward(std::vector<Op> ops) {
         Error{Code::too_many_requests, "etcd cannot keep up with the writes; try again later"};
   }
   if (refused || ops.empty()) {
-    const Result<Revision> same = refused ? Result<Revision>(*refused) : Result<Revision>(0);
-    co_return std::vector<Result<Revision>>(ops.size(), same);
+    const Result<Revision> shared_result =
+        refused ? Result<Revision>(*refused) : Result<Revision>(0);
+    co_return std::vector<Result<Revision>>(ops.size(), shared_result);
   }
   const auto call = std::make_shared<Call>(env_.executor, ops.size());
   std::vector<JobPtr> jobs;
@@ -185,9 +186,9 @@ Result<void> EtcdLog::copy_last_state(Envelope& tombstone, const Op& op,
   last.type = Op::Type::erase;
   last.key = op.key;
   last.value = insert_revision(std::move(value), known.envelope->slot, known.modified);
-  Envelope created = codec_.envelope(last);
-  tombstone.value = std::move(created.value);
-  tombstone.encrypted = created.encrypted;
+  Envelope last_state = codec_.envelope(last);
+  tombstone.value = std::move(last_state.value);
+  tombstone.encrypted = last_state.encrypted;
   tombstone.slot = store::kNoSlot;
   return {};
 }

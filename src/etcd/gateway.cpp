@@ -39,13 +39,13 @@ GatewayMetrics::GatewayMetrics(metrics::Registry& r)
           r.counter("skiff_etcd_bytes_received_total", "Response body bytes received from etcd.")),
       registry_(r) {}
 
-GatewayMetrics::Kind& GatewayMetrics::of(std::string_view path) {
+GatewayMetrics::RequestMetrics& GatewayMetrics::of(std::string_view path) {
   const std::string_view name = path.substr(path.rfind('/') + 1);
   const auto known = kinds_.find(name);
   if (known != kinds_.end()) return known->second;
   const std::vector<std::string> label = {"request"};
   const metrics::LabelValues value = {std::string(name)};
-  Kind kind{
+  RequestMetrics kind{
       registry_.counter("skiff_etcd_requests_total", "Requests to etcd, including retries.", label,
                         value),
       registry_.counter("skiff_etcd_failures_total",
@@ -136,7 +136,7 @@ Gateway::Gateway(Env env, const EtcdOptions& options)
       metrics_(env.metrics != nullptr ? *env.metrics : own_metrics_),
       client_(env, client_options(options)),
       endpoint_changed_(env.executor),
-      failures_(options.endpoints.size()),
+      failovers_(options.endpoints.size()),
       checking_(env.executor),
       authenticating_(env.executor) {}
 
@@ -162,20 +162,20 @@ Task<bool> Gateway::serves_reads(std::size_t endpoint) {
 Task<void> Gateway::fail_over_if_unhealthy(std::size_t endpoint) {
   const auto lock = co_await checking_.lock();
   const bool healthy = co_await serves_reads(endpoint);
-  for (std::size_t i = 1; !healthy && i < failures_.size(); ++i) {
-    const std::size_t other = (endpoint + i) % failures_.size();
+  for (std::size_t i = 1; !healthy && i < failovers_.size(); ++i) {
+    const std::size_t other = (endpoint + i) % failovers_.size();
     const bool other_healthy = co_await serves_reads(other);
     if (!other_healthy) continue;
-    ++failures_[endpoint];
+    ++failovers_[endpoint];
     use(other);
     co_return;
   }
 }
 
-Task<void> Gateway::wait_for_failure(std::size_t endpoint) {
-  for (const std::uint64_t before = failures_[endpoint]; failures_[endpoint] == before;) {
+Task<void> Gateway::wait_for_failover(std::size_t endpoint) {
+  for (const std::uint64_t before = failovers_[endpoint]; failovers_[endpoint] == before;) {
     co_await race(env_.clock->sleep_for(kSlowResponse), endpoint_changed_.wait());
-    if (failures_[endpoint] == before && !checking_.locked())
+    if (failovers_[endpoint] == before && !checking_.locked())
       co_await fail_over_if_unhealthy(endpoint);
   }
 }
@@ -187,7 +187,7 @@ Task<Result<http::ClientResponse>> Gateway::send(std::string path, std::string b
   request.timeout = limit;
   auto sending = client_.request(std::move(request));
   if (options_.endpoints.size() == 1) co_return co_await std::move(sending);
-  auto response = co_await race_for(std::move(sending), wait_for_failure(current_endpoint_));
+  auto response = co_await race_for(std::move(sending), wait_for_failover(current_endpoint_));
   if (!response) co_return unavailable("it does not respond, but another member does");
   co_return std::move(*response);
 }
@@ -240,23 +240,24 @@ Task<Result<void>> Gateway::authenticate() {
 }
 
 Task<Gateway::Attempt> Gateway::attempt(std::string path, std::string body, Duration limit) {
-  GatewayMetrics::Kind& kind = metrics_.of(path);
+  GatewayMetrics::RequestMetrics& kind = metrics_.of(path);
   const TimePoint begun = env_.clock->now();
   kind.requests.add();
   metrics_.sent.add(static_cast<double>(body.size()));
-  Attempt out = co_await attempt_once(std::move(path), std::move(body), limit);
+  Attempt out = co_await authenticate_and_send(std::move(path), std::move(body), limit);
   kind.seconds.observe(seconds_of(env_.clock->now() - begun));
   if (!out.response) kind.failures.add();
   co_return out;
 }
 
-Task<Gateway::Attempt> Gateway::attempt_once(std::string path, std::string body, Duration limit) {
+Task<Gateway::Attempt> Gateway::authenticate_and_send(std::string path, std::string body,
+                                                      Duration limit) {
   Attempt out;
   if (!options_.user.empty() && token_.empty() && !no_authentication_) {
     const auto ready = co_await authenticate();
     if (!ready) {
       out.rejection = {ready.error(), ready.error().code == Code::unavailable};
-      out.transport = out.rejection.transient;
+      out.transport_failed = out.rejection.transient;
       co_return out;
     }
   }
@@ -264,7 +265,7 @@ Task<Gateway::Attempt> Gateway::attempt_once(std::string path, std::string body,
   auto response = co_await std::move(sending);
   if (!response) {
     out.rejection = unreachable(response.error());
-    out.transport = out.rejection.transient;
+    out.transport_failed = out.rejection.transient;
     co_return out;
   }
   metrics_.received.add(static_cast<double>(response->body.size()));
@@ -288,22 +289,22 @@ Task<Result<api::Value>> Gateway::call_with_timeout(Duration limit, std::string 
   std::size_t transport_failures = 0;  // attempts without a response from etcd
   bool renewed = false;
   for (;;) {
-    const std::size_t requested = current_endpoint_;
+    const std::size_t used_endpoint = current_endpoint_;
     const Duration left = std::max<Duration>(deadline - env_.clock->now(), 1ms);
     Attempt result = co_await attempt(path, body, left);
     if (result.response) co_return std::move(*result.response);
     const Error error =
-        annotate(result.rejection.error, "etcd at " + options_.endpoints[requested]);
+        annotate(result.rejection.error, "etcd at " + options_.endpoints[used_endpoint]);
     if (error.code == Code::unauthorized && !renewed && !token_.empty()) {
       renewed = true;
       token_.clear();
       continue;
     }
-    if (maybe_applied != nullptr && (result.transport || result.rejection.transient))
+    if (maybe_applied != nullptr && (result.transport_failed || result.rejection.transient))
       *maybe_applied = true;
     if (!result.rejection.transient || env_.clock->now() >= deadline) co_return error;
-    if (current_endpoint_ == requested) next_endpoint();
-    if (result.transport) {
+    if (current_endpoint_ == used_endpoint) next_endpoint();
+    if (result.transport_failed) {
       // Every pooled connection may be dead, so try each endpoint again on a new connection.
       client_.close_idle();
       if (++transport_failures > options_.endpoints.size()) co_return error;
@@ -319,7 +320,7 @@ Task<Result<std::unique_ptr<LineReader>>> Gateway::open(std::string path, std::s
     const auto ready = co_await authenticate();
     if (!ready) co_return annotate(ready.error(), name);
   }
-  GatewayMetrics::Kind& kind = metrics_.of(path);
+  GatewayMetrics::RequestMetrics& kind = metrics_.of(path);
   const TimePoint begun = env_.clock->now();
   kind.requests.add();
   metrics_.sent.add(static_cast<double>(body.size()));

@@ -44,20 +44,20 @@ class LineReader {
 class GatewayMetrics {
  public:
   explicit GatewayMetrics(metrics::Registry& registry);
-  // Metrics for one kind of request: "txn", "range" or "watch".
-  struct Kind {
+  // Metrics for one kind of request, such as "txn" or "watch".
+  struct RequestMetrics {
     metrics::Counter& requests;
     metrics::Counter& failures;
     metrics::Histogram& seconds;
   };
-  Kind& of(std::string_view path);  // "/v3/kv/txn"
+  RequestMetrics& of(std::string_view path);  // "/v3/kv/txn"
 
   metrics::Counter& sent;
   metrics::Counter& received;
 
  private:
   metrics::Registry& registry_;
-  std::map<std::string, Kind, std::less<>> kinds_;
+  std::map<std::string, RequestMetrics, std::less<>> kinds_;
 };
 
 class Gateway {
@@ -92,15 +92,15 @@ class Gateway {
   struct Attempt {
     std::optional<api::Value> response;
     RpcError rejection;
-    bool transport = false;  // no response from etcd was received
+    bool transport_failed = false;  // no response from etcd was received
   };
   Task<Result<api::Value>> call_with_timeout(Duration limit, std::string path, std::string body,
                                              bool* maybe_applied);
   Task<Result<RangeResponse>> range_with_timeout(Duration limit, RangeRequest request);
   Task<Attempt> attempt(std::string path, std::string body, Duration limit);
-  Task<Attempt> attempt_once(std::string path, std::string body, Duration limit);
+  Task<Attempt> authenticate_and_send(std::string path, std::string body, Duration limit);
   Task<Result<http::ClientResponse>> send(std::string path, std::string body, Duration limit);
-  Task<void> wait_for_failure(std::size_t endpoint);
+  Task<void> wait_for_failover(std::size_t endpoint);
   Task<void> fail_over_if_unhealthy(std::size_t endpoint);
   Task<bool> serves_reads(std::size_t endpoint);
   void use(std::size_t endpoint);
@@ -115,7 +115,7 @@ class Gateway {
   http::Client client_;
   std::size_t current_endpoint_ = 0;
   Signal endpoint_changed_;
-  std::vector<std::uint64_t> failures_;  // by endpoint: the number of failovers from it
+  std::vector<std::uint64_t> failovers_;  // by endpoint: the number of failovers from it
   Mutex checking_;
   std::string token_;
   bool no_authentication_ = false;  // etcd has it switched off

@@ -91,9 +91,10 @@ bool can_mount_cgroups() {
            if (::mount("tmpfs", "/tmp", "tmpfs", 0, nullptr) != 0) return errno;
            if (!mount_cgroup_hierarchies(real_system(), "/tmp/cgroup")) return EPERM;
            const auto mounted_layout = detect_cgroup_layout(real_system());
-           const bool all = mounted_layout && mounted_layout->has("cpu") &&
-                            mounted_layout->has("memory") && mounted_layout->has("pids");
-           return all ? 0 : ENOENT;
+           const bool has_controllers = mounted_layout && mounted_layout->has("cpu") &&
+                                        mounted_layout->has("memory") &&
+                                        mounted_layout->has("pids");
+           return has_controllers ? 0 : ENOENT;
          }) == 0;
 }
 

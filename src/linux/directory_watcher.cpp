@@ -24,12 +24,12 @@ DirectoryWatcher::DirectoryWatcher(Env env) : env_(env), inotify_(env.executor) 
 }
 
 bool DirectoryWatcher::watch(const std::vector<std::string>& directories) {
-  bool all = inotify_.is_open();
+  bool all_watched = inotify_.is_open();
   for (const std::string& directory : directories) {
     if (!inotify_.is_open()) break;
-    all &= ::inotify_add_watch(inotify_.native_handle(), directory.c_str(), kEvents) >= 0;
+    all_watched &= ::inotify_add_watch(inotify_.native_handle(), directory.c_str(), kEvents) >= 0;
   }
-  return all;
+  return all_watched;
 }
 
 Task<bool> DirectoryWatcher::changed(std::optional<Duration> timeout) {

@@ -37,21 +37,23 @@ bool huge_pages_allowed() {
 
 void collapse_resident_pages(std::span<std::byte> memory) {
   const auto page = static_cast<std::size_t>(::sysconf(_SC_PAGESIZE));
-  const auto huge = parse_integer<std::size_t>(huge_page_setting("hpage_pmd_size")).value_or(0);
-  if (huge < page) return;
-  std::vector<unsigned char> resident(huge / page);
+  const auto huge_page_size =
+      parse_integer<std::size_t>(huge_page_setting("hpage_pmd_size")).value_or(0);
+  if (huge_page_size < page) return;
+  std::vector<unsigned char> resident(huge_page_size / page);
   const auto is_resident = [&](std::size_t offset) {
-    return offset + huge <= memory.size() &&
-           ::mincore(&memory[offset], huge, resident.data()) == 0 &&
+    return offset + huge_page_size <= memory.size() &&
+           ::mincore(&memory[offset], huge_page_size, resident.data()) == 0 &&
            std::ranges::all_of(resident, [](unsigned char flags) { return (flags & 1U) != 0; });
   };
   // Each call interrupts all CPUs, so adjacent parts are collapsed together.
-  const std::size_t misalignment = reinterpret_cast<std::uintptr_t>(memory.data()) % huge;
-  for (std::size_t begin = (huge - misalignment) % huge; begin < memory.size();) {
+  const std::size_t misalignment = reinterpret_cast<std::uintptr_t>(memory.data()) % huge_page_size;
+  for (std::size_t begin = (huge_page_size - misalignment) % huge_page_size;
+       begin < memory.size();) {
     std::size_t end = begin;
-    while (is_resident(end)) end += huge;
+    while (is_resident(end)) end += huge_page_size;
     if (end > begin) ::madvise(&memory[begin], end - begin, kCollapse);
-    begin = end + huge;
+    begin = end + huge_page_size;
   }
 }
 

@@ -71,12 +71,12 @@ int change_in_new_namespace(System& system, UniqueFd& tree, const MountAttribute
     if (fd < 0) return fd;
   }
   if (const int r = system.unshare(CLONE_NEWNS); r < 0) return r;
-  const int changed = change_and_copy(system, tree, attributes);
+  const int result = change_and_copy(system, tree, attributes);
   int r = system.setns(own.get(), CLONE_NEWNS);  // resets the root and the working directory
   if (r >= 0) r = system.change_directory(root.get());
   if (r >= 0 && ::chroot(".") != 0) r = -errno;
   if (r >= 0) r = system.change_directory(directory.get());
-  return r < 0 ? r : changed;
+  return r < 0 ? r : result;
 }
 
 }  // namespace

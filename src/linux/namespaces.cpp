@@ -94,7 +94,7 @@ std::vector<MountEntry> parse_mountinfo(std::string_view text) {
 UserRange user_range() {
   std::string text;
   if (real_system().read_file("/proc/self/uid_map", text) < 0) return {};  // no such namespaces
-  constexpr std::uint64_t all = 4294967295;
+  constexpr std::uint64_t kAllUids = 4294967295;
   UserRange range{false, 0};
   for (std::string_view line : split_nonempty(text, "\n")) {
     std::uint64_t count = 0;  // FIRST-INSIDE FIRST-OUTSIDE COUNT
@@ -104,7 +104,7 @@ UserRange user_range() {
     }
     range.count += count;
   }
-  range.maps_all_uids = range.count == all;
+  range.maps_all_uids = range.count == kAllUids;
   return range;
 }
 

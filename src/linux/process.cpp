@@ -105,14 +105,14 @@ constexpr const char* kEmbeddedProgramName = "skiff";
 // A separate function, because a vfork child must not modify the parent's variables. vfork avoids
 // copying page tables, but starting in a cgroup requires clone3. Returns the PID or a negative
 // errno.
-[[gnu::noinline]] pid_t fork_child(int group, int program_mount, char* const* argv,
+[[gnu::noinline]] pid_t fork_child(int cgroup_fd, int program_mount, char* const* argv,
                                    char* const* envp, const int (&stdio)[3]) {
-  if (group < 0) {
+  if (cgroup_fd < 0) {
     pid_t pid = ::vfork();
     if (pid == 0) exec_child(program_mount, argv, envp, stdio);
     return pid < 0 ? -errno : pid;
   }
-  pid_t pid = real_system().fork_into(0, group, nullptr);
+  pid_t pid = real_system().fork_into(0, cgroup_fd, nullptr);
   if (pid == 0) exec_child(program_mount, argv, envp, stdio);
   return pid;
 }
@@ -124,18 +124,18 @@ Result<pid_t> spawn_child(int program_mount, const std::vector<std::string>& arg
   arguments.push_back(nullptr);
   // skiff's environment is not inherited, because it may contain secrets.
   char* environment[] = {const_cast<char*>("PATH=/usr/sbin:/usr/bin:/sbin:/bin"), nullptr};
-  int group = -1;
+  int cgroup_fd = -1;
   if (!cgroup.empty()) {
-    group = ::open(cgroup.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
-    if (group < 0) return errno_error(errno, "failed to open the cgroup " + cgroup);
+    cgroup_fd = ::open(cgroup.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
+    if (cgroup_fd < 0) return errno_error(errno, "failed to open the cgroup " + cgroup);
   }
   sigset_t all;
   sigset_t before;
   sigfillset(&all);
   pthread_sigmask(SIG_SETMASK, &all, &before);
-  pid_t pid = fork_child(group, program_mount, arguments.data(), environment, stdio);
+  pid_t pid = fork_child(cgroup_fd, program_mount, arguments.data(), environment, stdio);
   pthread_sigmask(SIG_SETMASK, &before, nullptr);
-  if (group >= 0) ::close(group);
+  if (cgroup_fd >= 0) ::close(cgroup_fd);
   if (pid < 0) return errno_error(-pid, "failed to start a process");
   return pid;
 }

@@ -162,9 +162,9 @@ class TreeReader {
     if (S_ISREG(entry.mode) && s.stx_nlink > 1) {
       const auto [first, is_first] = linked_.try_emplace(
           std::pair(makedev(s.stx_dev_major, s.stx_dev_minor), s.stx_ino), path);
-      if (!is_first) entry.same_as = first->second;
+      if (!is_first) entry.hard_link_target = first->second;
     }
-    if (!entry.same_as.empty() || (!S_ISREG(entry.mode) && !S_ISDIR(entry.mode))) {
+    if (!entry.hard_link_target.empty() || (!S_ISREG(entry.mode) && !S_ISDIR(entry.mode))) {
       return visit_(entry, -1);
     }
     const UniqueFd fd(
@@ -202,16 +202,16 @@ Result<std::string> TreeWriter::enter_parent(const std::string& path) {
 
 // The metadata comes last, because new entries change the time and inherit the group and ACL.
 Result<void> TreeWriter::leave_directory() {
-  const OpenDirectory left = std::move(open_.back());
+  const OpenDirectory directory = std::move(open_.back());
   open_.pop_back();
-  const std::string name = left.entry.path.substr(left.entry.path.rfind('/') + 1);
-  return set_metadata(open_.back().fd.get(), name, left.fd.get(), left.entry);
+  const std::string name = directory.entry.path.substr(directory.entry.path.rfind('/') + 1);
+  return set_metadata(open_.back().fd.get(), name, directory.fd.get(), directory.entry);
 }
 
 Result<void> TreeWriter::add_hard_link(const TreeEntry& entry, const std::string& name) {
-  const std::vector<std::string_view> parts = split(entry.same_as, '/');
+  const std::vector<std::string_view> parts = split(entry.hard_link_target, '/');
   const Error refused = invalid("failed to create " + entry.path + ": it is a hard link to " +
-                                entry.same_as + ", which is not an earlier file");
+                                entry.hard_link_target + ", which is not an earlier file");
   if (!std::ranges::all_of(parts, is_plain_name)) return refused;
   UniqueFd directory = open_directory_at(open_.front().fd.get(), ".");
   for (std::size_t i = 0; i + 1 < parts.size(); ++i) {
@@ -231,7 +231,7 @@ Result<void> TreeWriter::add_hard_link(const TreeEntry& entry, const std::string
 Result<void> TreeWriter::add(const TreeEntry& entry,
                              const std::function<Result<void>(int fd)>& fill) {
   SKIFF_TRY(const std::string name, enter_parent(entry.path));
-  if (!entry.same_as.empty()) return add_hard_link(entry, name);
+  if (!entry.hard_link_target.empty()) return add_hard_link(entry, name);
   const int parent = open_.back().fd.get();
   UniqueFd fd;
   if (S_ISDIR(entry.mode)) {

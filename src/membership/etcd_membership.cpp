@@ -49,7 +49,7 @@ Task<Result<void>> EtcdMembership::prepare() {
   }
   if (path_exists(directory + "/pki/ca.crt")) co_return Result<void>();
   SKIFF_CO_TRY(const etcd::EtcdOptions settings, etcd_options(options_, ""));
-  SKIFF_CO_TRY(const std::string cluster, co_await etcd::read_cluster(env_, settings));
+  SKIFF_CO_TRY(const std::string cluster, co_await etcd::read_cluster_id(env_, settings));
   const std::string location = "\"" + settings.prefix + "\" in etcd";
   if (options_.server.empty()) {
     if (cluster.empty()) co_return Result<void>();

@@ -110,7 +110,7 @@ nft::Items drop_all_traffic(const IpAddress& address) {
   nft::Items items;
   for (const char* map : {"ingress", "egress"}) {
     Slot slot{map, {}};
-    nft::append_part(slot.key, address);
+    nft::append_address(slot.key, address);
     items.elements[std::move(slot)] = {{}, nft::Verdict{nft::Verdict::Type::drop, ""}};
   }
   return items;
@@ -425,11 +425,11 @@ void PolicyTable::isolate_pod(const NamespacedName& key, const PolicyPod& pod, D
   if (!created) created = std::make_shared<const std::vector<Rule>>(std::move(rules));
   items.chains[name] = created;
   Slot slot{direction == Direction::in ? "ingress" : "egress", {}};
-  nft::append_part(slot.key, pod.address);
+  nft::append_address(slot.key, pod.address);
   items.elements[std::move(slot)] = {{}, nft::Verdict{nft::Verdict::Type::jump, name}};
   Slot self{"selves", {}};
-  nft::append_part(self.key, pod.address);
-  nft::append_part(self.key, pod.address);
+  nft::append_address(self.key, pod.address);
+  nft::append_address(self.key, pod.address);
   items.elements[std::move(self)] = {};
 }
 
@@ -452,7 +452,7 @@ void PolicyTable::add_memberships(const NamespacedName& key, const PolicyPod& po
     const auto matches = [&](const PolicyPods& pods) { return in_group(pods, key.ns, pod); };
     if (std::ranges::none_of(group.value, matches) || !fits(group.references)) continue;
     Slot peer{"peers", mark(group.id)};
-    nft::append_part(peer.key, pod.address);
+    nft::append_address(peer.key, pod.address);
     items.elements[std::move(peer)] = {};
   }
   if (named_ports_.empty()) return;
@@ -463,7 +463,7 @@ void PolicyTable::add_memberships(const NamespacedName& key, const PolicyPod& po
       const auto [first, last] = ports.equal_range(name);
       for (auto it = first; it != last && fits(group.references); ++it) {
         Slot named{"named", mark(group.id)};
-        nft::append_part(named.key, pod.address);
+        nft::append_address(named.key, pod.address);
         nft::append_protocol(named.key, it->second->protocol);
         nft::append_port(named.key, it->second->port);
         items.elements[std::move(named)] = {};

@@ -239,10 +239,10 @@ class Impl final : public HttpNetwork, public http::Handler {
     const auto response = co_await client_.request(std::move(request));
     if (!response) co_return response.error();
     if (response->status == 204) co_return Result<void>();
-    std::string reported = response->body.substr(0, 200);
-    while (!reported.empty() && reported.back() == '\n') reported.pop_back();
+    std::string response_text = response->body.substr(0, 200);
+    while (!response_text.empty() && response_text.back() == '\n') response_text.pop_back();
     co_return Error{Code::unavailable,
-                    "the peer returned " + std::to_string(response->status) + ": " + reported};
+                    "the peer returned " + std::to_string(response->status) + ": " + response_text};
   }
 
   Result<void> receive_post(const http::Request& request) {

@@ -54,12 +54,12 @@ class Peers {
   // which `behind` is true. Such followers need more entries retained.
   template <class F>
   int repeated_snapshots(F behind) {
-    int limit = 0;
+    int max_repeats = 0;
     for (auto& [id, peer] : peers_) {
       if (!behind(id)) peer.snapshots = 0;
-      limit = std::max(limit, peer.snapshots - 1);
+      max_repeats = std::max(max_repeats, peer.snapshots - 1);
     }
-    return limit;
+    return max_repeats;
   }
 
  private:

@@ -138,9 +138,10 @@ Task<void> RaftLogImpl::flush_when_due() {
 void RaftLogImpl::compact_when_due() {
   if (compacting_ || closed_ || damaged()) return;
   const bool over_limit = entries_.bytes() > 2 * options_.retain_bytes + retained_for_lagging_;
-  const bool idle = retained_for_lagging_ == 0 || applied_ <= core_.snapshot_index() ||
-                    min_match_index() < applied_;
-  if (!over_limit && idle) return;
+  const bool nothing_to_release = retained_for_lagging_ == 0 ||
+                                  applied_ <= core_.snapshot_index() ||
+                                  min_match_index() < applied_;
+  if (!over_limit && nothing_to_release) return;
   compacting_ = true;
   tasks_.spawn("raft entries", compact_entries());
 }
@@ -165,7 +166,7 @@ unsigned RaftLogImpl::trailing_entries(Index index) {
       [this](Id id) { return transfers_.to(id) || core_.match_index(id) < applied_; });
   // Prefer a snapshot when a follower lags by more than its size. The limit grows with each repeat,
   // so that the follower eventually catches up.
-  const std::size_t limit = std::max(options_.lagging_retain_bytes, transfers_.size())
+  const std::size_t limit = std::max(options_.lagging_retain_bytes, transfers_.sent_bytes())
                             << static_cast<unsigned>(std::min(repeats, 3));
   const auto retained = entries_.retained(index, min_match, options_.retain_bytes, limit);
   retained_for_lagging_ =
@@ -180,10 +181,10 @@ Task<void> RaftLogImpl::compact_entries() {
   metadata.servers = encode_servers(core_.committed_servers());
   metadata.servers_index = core_.servers_index();
   metadata.revision = applied_revision_;
-  const std::uint64_t state = nonce_;
+  const std::uint64_t nonce = nonce_;
   const Result<void> synced = co_await sync();
   metadata.term = entries_.term_of(metadata.index);
-  const bool possible = synced && !transfers_.installing() && state == nonce_ &&
+  const bool possible = synced && !transfers_.installing() && nonce == nonce_ &&
                         metadata.index > core_.snapshot_index() &&
                         metadata.servers_index <= metadata.index && metadata.term != 0;
   if (possible) {

@@ -109,9 +109,9 @@ Result<void> RaftLogImpl::make_reset(Entries::Loaded& loaded, Entries::Batch& ba
 
 // Loads the on-disk state and prepares it for this start.
 Task<Result<Entries::Loaded>> RaftLogImpl::prepare() {
-  auto loading = co_await options_.entries->load();
-  if (!loading) co_return loading.error();
-  Entries::Loaded loaded = std::move(*loading);
+  auto load_result = co_await options_.entries->load();
+  if (!load_result) co_return load_result.error();
+  Entries::Loaded loaded = std::move(*load_result);
   if (loaded.state.self != 0 && loaded.state.self != options_.id) {
     co_return Error{Code::conflict, "these entries belong to server " +
                                         std::to_string(loaded.state.self) + ", this is server " +
@@ -223,9 +223,9 @@ Result<void> RaftLogImpl::start_core() {
 }
 
 Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay(std::function<void(Record)> each) {
-  auto preparing = co_await prepare();
-  if (!preparing) co_return preparing.error();
-  const Entries::Loaded loaded = std::move(*preparing);
+  auto prepared = co_await prepare();
+  if (!prepared) co_return prepared.error();
+  const Entries::Loaded loaded = std::move(*prepared);
   disk_.loaded(loaded.state, loaded.snapshot);
   entries_.reset(loaded.first, loaded.entries);
   applied_ = std::max(loaded.snapshot.index, std::min(loaded.committed, entries_.last()));
@@ -294,8 +294,8 @@ Task<Result<void>> RaftLogImpl::append(Records records) {
   if (appends_.bytes() > options_.max_pending_bytes) {
     co_return Error{Code::too_many_requests, "the Raft replication queue is full"};
   }
-  const Revision minimum = std::max(appends_.submitted(), applied_revision_);
-  if (records->front().item->modified <= minimum) {
+  const Revision newest_revision = std::max(appends_.submitted(), applied_revision_);
+  if (records->front().item->modified <= newest_revision) {
     co_return Error{Code::unavailable, "another server has written since; nothing was written"};
   }
   const std::span<const Record> all(*records);

@@ -154,7 +154,7 @@ class RaftLogImpl final : public RaftLog {
   Task<Result<void>> promote_as_leader(Id id);
   Task<Result<void>> remove_as_leader(Id id);
   Task<Result<void>> probe_majority_without(Id id);
-  Task<Result<void>> probe_majority(Servers servers);
+  Task<Result<void>> probe_majority(Servers voters);
   Task<Result<void>> submit_servers(Servers servers);
   Task<Result<void>> catch_up(Id id);
   Task<Result<void>> transfer_and_wait(Id to);

@@ -26,8 +26,8 @@ std::string server_name(Id id) { return "server " + std::to_string(id); }
 }  // namespace
 
 void RaftLogImpl::members_changed() {
-  const Servers now = core_.servers();
-  options_.network->set_peers(now);
+  const Servers servers = core_.servers();
+  options_.network->set_peers(servers);
   for (const auto& [id, out] : transfers_.outgoing()) {
     if (!core_.find(id)) out->stop();
   }

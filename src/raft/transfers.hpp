@@ -96,8 +96,10 @@ class Transfers {
   void end(Id server, const Outgoing& transfer);
   const std::map<Id, Outgoing>& outgoing() const { return outgoing_; }
   // Bytes sent so far in the most recent transfer.
-  std::size_t size() const { return size_; }
-  void sent(std::uint64_t chunk, std::size_t bytes) { size_ = chunk == 0 ? bytes : size_ + bytes; }
+  std::size_t sent_bytes() const { return sent_bytes_; }
+  void sent(std::uint64_t chunk, std::size_t bytes) {
+    sent_bytes_ = chunk == 0 ? bytes : sent_bytes_ + bytes;
+  }
 
   // --- From the leader.
   IncomingSnapshot* incoming() const { return incoming_.get(); }
@@ -119,7 +121,7 @@ class Transfers {
  private:
   Executor executor_;
   std::map<Id, Outgoing> outgoing_;
-  std::size_t size_ = 0;
+  std::size_t sent_bytes_ = 0;
   std::shared_ptr<IncomingSnapshot> incoming_;
   bool installing_ = false;
   std::uint64_t installing_transfer_ = 0;  // valid while `installing_`

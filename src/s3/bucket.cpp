@@ -211,12 +211,12 @@ Task<Result<void>> Bucket::put_parts(std::string key, std::string file, std::uin
   begin.key = key;
   begin.query.add("uploads", "");
   SKIFF_CO_TRY(const http::ClientResponse begun, co_await perform(std::move(begin)));
-  const auto upload = required_element(begun.body, "InitiateMultipartUploadResult/UploadId");
-  if (!upload) co_return annotate(upload.error(), ObjectUrl{name_, key}.to_string());
+  const auto upload_id = required_element(begun.body, "InitiateMultipartUploadResult/UploadId");
+  if (!upload_id) co_return annotate(upload_id.error(), ObjectUrl{name_, key}.to_string());
   Call end;
   end.key = key;
-  end.query.add("uploadId", *upload);
-  std::string id = *upload;
+  end.query.add("uploadId", *upload_id);
+  std::string id = *upload_id;
   auto list = co_await send_parts(key, file, size, std::move(id));
   Error error;
   if (list) {
@@ -240,7 +240,7 @@ Task<Result<void>> Bucket::put_parts(std::string key, std::string file, std::uin
 }
 
 Task<Result<std::string>> Bucket::send_parts(std::string key, std::string file, std::uint64_t size,
-                                             std::string upload) {
+                                             std::string upload_id) {
   const std::uint64_t step = part_size(size);
   std::string list = "<CompleteMultipartUpload>";
   std::uint64_t number = 1;
@@ -250,7 +250,7 @@ Task<Result<std::string>> Bucket::send_parts(std::string key, std::string file, 
     call.method = http::Method::put;
     call.key = key;
     call.query.add("partNumber", std::to_string(number));
-    call.query.add("uploadId", upload);
+    call.query.add("uploadId", upload_id);
     call.body = std::move(part.bytes);
     call.body_hash = std::move(part.hash);
     SKIFF_CO_TRY(const http::ClientResponse response, co_await perform(std::move(call)));

@@ -19,8 +19,8 @@ Result<void> File::open(const std::string& path) {
 Result<void> File::resume(const std::string& path, std::uint64_t from) {
   path_ = path;
   if (from == 0) ::unlink(path.c_str());  // it may have a different mode
-  const int fresh = from == 0 ? O_CREAT | O_EXCL : 0;
-  fd_.reset(::open(path.c_str(), O_WRONLY | O_CLOEXEC | fresh, 0600));
+  const int create_flags = from == 0 ? O_CREAT | O_EXCL : 0;
+  fd_.reset(::open(path.c_str(), O_WRONLY | O_CLOEXEC | create_flags, 0600));
   const auto at = static_cast<off_t>(from);
   if (!fd_ || ::ftruncate(fd_.get(), at) != 0 || ::lseek(fd_.get(), at, SEEK_SET) != at) {
     return errno_error(errno, "failed to write " + path);

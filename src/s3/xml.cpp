@@ -140,14 +140,14 @@ class Parser {
     return true;
   }
 
-  struct Open {
+  struct OpenElement {
     std::size_t parent_path_length;
     std::string text;
   };
   std::string_view rest_;
   const XmlVisitor& each_;
   std::string path_;
-  std::vector<Open> open_;
+  std::vector<OpenElement> open_;
   bool root_closed_ = false;  // the root has ended
 };
 

@@ -1,4 +1,4 @@
-// The in-memory Log implementation.
+// The in-memory Log implementation, and the defaults of the Log interface.
 #include "skiff/store/log.hpp"
 
 namespace skiff::store {

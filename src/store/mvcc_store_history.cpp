@@ -154,12 +154,13 @@ Task<bool> MvccStore::read_log_history(Revision target, Revision from, std::vect
 Task<Result<void>> MvccStore::find_replaced(std::span<const Record> records,
                                             std::unordered_set<std::string_view>* seen,
                                             Replaced* out) {
-  std::vector<Record> first;
+  std::vector<Record> first_records;
   for (const Record& record : records) {
-    if (seen->insert(record.item->key).second && record.previous != 0) first.push_back(record);
+    if (seen->insert(record.item->key).second && record.previous != 0)
+      first_records.push_back(record);
   }
-  if (first.empty()) co_return Result<void>();
-  auto versions = co_await log_->superseded_by(std::move(first));
+  if (first_records.empty()) co_return Result<void>();
+  auto versions = co_await log_->superseded_by(std::move(first_records));
   if (!versions) co_return versions.error();
   for (Record& version : *versions) {
     const std::string_view key = version.item->key;
@@ -195,10 +196,10 @@ Task<bool> MvccStore::link_history(std::vector<Record> records, std::vector<Chan
       change.replaced = Slot{old->second, false};
     }
     // Share the item with the index if it is still the latest version.
-    const Slot* now = index_.find(record.item->key);
-    const bool same = now != nullptr && now->item->modified == record.item->modified;
+    const Slot* current = index_.find(record.item->key);
+    const bool same = current != nullptr && current->item->modified == record.item->modified;
     if (same) {
-      change.item = now->item;
+      change.item = current->item;
     } else {
       change.item = std::move(record.item);
     }

@@ -94,9 +94,9 @@ void RangeTable::leave(WatchGroup& group) {
   groups_.erase({group.begin, group.end});
 }
 
-std::unique_ptr<Watch> WatchDispatcher::add(WatchOptions options, Revision now, bool wait) {
-  revision_ = now;
-  if (options.after == 0) options.after = now;
+std::unique_ptr<Watch> WatchDispatcher::add(WatchOptions options, Revision revision, bool wait) {
+  revision_ = revision;
+  if (options.after == 0) options.after = revision;
   auto watcher = std::make_unique<Watcher>(std::move(options), executor_);
   watcher->cursor = watcher->options.after;
   ++watchers_;
@@ -250,8 +250,8 @@ void WatchDispatcher::publish(const Change& change) {
   }
 }
 
-void WatchDispatcher::end_batch(Revision now) {
-  revision_ = now;
+void WatchDispatcher::end_batch(Revision revision) {
+  revision_ = revision;
   for (Watcher* watcher : failed_) leave(*watcher);
   failed_.clear();
   for (Watcher* watcher : to_wake_) {

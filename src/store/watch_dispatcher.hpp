@@ -82,16 +82,16 @@ class WatchDispatcher : public std::enable_shared_from_this<WatchDispatcher> {
   WatchDispatcher(Executor executor, const History& history)
       : executor_(executor), history_(&history) {}
 
-  // `now` is the newest published revision. With `wait` the history does not reach back far enough
-  // yet: the watch gets nothing until history_loaded().
-  std::unique_ptr<Watch> add(WatchOptions options, Revision now, bool wait);
+  // `revision` is the newest published revision. With `wait` the history does not reach back far
+  // enough yet: the watch gets nothing until history_loaded().
+  std::unique_ptr<Watch> add(WatchOptions options, Revision revision, bool wait);
   // Every change after `start` is in the history, and nothing older will come: watches that wait
   // for more end with expired.
   void history_loaded(Revision start);
 
   void publish(const Change& change);
-  // Call after publishing a batch up to `now`. Wakes the watches that have events.
-  void end_batch(Revision now);
+  // Call after publishing a batch up to `revision`. Wakes the watches that have events.
+  void end_batch(Revision revision);
   // The history is about to drop `change`: lagging watches get it first.
   void before_drop(const Change& change);
   // Ends every watch with `error`, because the history that they read was replaced.

@@ -44,9 +44,9 @@ void remove_tokens(ClusterState& state);
 // Replaces the value of `record`, and keeps its revision.
 void set_value(store::Record& record, std::string value);
 
-// Calls `change` for each object of a built-in kind. It returns false to remove the object. Corrupt
-// records are left for the server to report.
-void filter_objects(ClusterState& state, const api::ResourceName& kind,
+// Calls `change` for each object of a built-in resource. It returns false to remove the object.
+// Corrupt records are left for the server to report.
+void filter_objects(ClusterState& state, const api::ResourceName& resource,
                     const std::function<bool(api::Value& object)>& change);
 
 // Calls `change(api::Document<T>&)` for each object of the kind T.

@@ -45,7 +45,7 @@ struct EtcdOptions {
 Result<std::unique_ptr<store::Log>> open_etcd_log(Env env, EtcdOptions options);
 
 // Returns the EtcdOptions::cluster stored under the prefix, or "" if there is none.
-Task<Result<std::string>> read_cluster(Env env, EtcdOptions options);
+Task<Result<std::string>> read_cluster_id(Env env, EtcdOptions options);
 
 // A leader election candidate, visible to other servers until its lease expires.
 struct Candidate {

@@ -26,7 +26,7 @@ namespace skiff::sys {
 struct CgroupLayout {
   struct Hierarchy {
     std::string mount_point;               // /sys/fs/cgroup/memory
-    std::vector<std::string> controllers;  // those skiff uses
+    std::vector<std::string> controllers;  // those that skiff uses or joins
     std::string own_path;  // this process's cgroup below the mount point: "" or "/x"
     bool unified = false;  // cgroup v2
     std::string name;      // directory under /sys/fs/cgroup as containers see it

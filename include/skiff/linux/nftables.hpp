@@ -140,7 +140,7 @@ struct Element {
 
 // Appends parts as registers hold them: addresses and ports in network order, padded to 4 bytes;
 // marks in host order.
-void append_part(Bytes& to, const netlink::IpAddress& address);
+void append_address(Bytes& to, const netlink::IpAddress& address);
 void append_protocol(Bytes& to, std::uint8_t protocol);
 void append_port(Bytes& to, std::uint16_t port);
 void append_mark(Bytes& to, std::uint32_t mark);

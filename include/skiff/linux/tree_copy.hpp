@@ -21,10 +21,10 @@ struct TreeEntry {
   uid_t uid = 0;
   gid_t gid = 0;
   timespec modified{};
-  off_t size = 0;           // of a regular file
-  dev_t device = 0;         // of a device
-  std::string link_target;  // of a symbolic link
-  std::string same_as;      // of a hard link: the path of an earlier regular file
+  off_t size = 0;                // of a regular file
+  dev_t device = 0;              // of a device
+  std::string link_target;       // of a symbolic link
+  std::string hard_link_target;  // of a hard link: the path of an earlier regular file
   std::map<std::string, std::string> xattrs;
 };
 
@@ -33,7 +33,7 @@ enum class Transfer : std::uint8_t {
   copy,   // as a reflink if the file system has them
   share,  // as a hard link if possible; only for files that are never changed in place
 };
-// Decides on an entry, whose `same_as` and `xattrs` are not known yet.
+// Decides on an entry, whose `hard_link_target` and `xattrs` are not known yet.
 using TreeFilter = std::function<Result<Transfer>(const TreeEntry& entry)>;
 
 // Creates entries in an existing directory. It never replaces one, and writes only into
@@ -63,7 +63,7 @@ class TreeWriter {
 };
 
 // Calls `visit` depth-first for the entries that `filter` does not skip. `fd` is open for a regular
-// file that is no hard link. Sockets are skipped. A mount point is an error.
+// file that is no hard link, and for a directory. Sockets are skipped. A mount point is an error.
 using TreeVisitor = std::function<Result<void>(const TreeEntry& entry, int fd)>;
 Result<void> walk_tree(const std::string& root, const TreeFilter& filter, const TreeVisitor& visit);
 

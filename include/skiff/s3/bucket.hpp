@@ -49,7 +49,7 @@ class Bucket {
   Task<bool> wait_before_retry(int attempt);
   Task<Result<void>> put_parts(std::string key, std::string file, std::uint64_t size);
   Task<Result<std::string>> send_parts(std::string key, std::string file, std::uint64_t size,
-                                       std::string upload);
+                                       std::string upload_id);
   Task<Result<bool>> receive(std::string key, std::string file, std::uint64_t* received);
   Task<Result<bool>> store(http::ResponseStream* stream, std::string file, std::uint64_t* received);
 

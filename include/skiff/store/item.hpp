@@ -12,7 +12,7 @@
 
 namespace skiff::store {
 
-// Counts accepted Ops. 0 is before the first. A number is never given to two Ops, not even when the
+// Numbers accepted Ops; 0 means none. A number is never given to two Ops, not even when the
 // first of them failed to reach the disk; so revisions may have gaps.
 using Revision = std::int64_t;
 

@@ -75,10 +75,10 @@ void set_value(Record& record, std::string value) {
   record.item = std::move(item);
 }
 
-void filter_objects(ClusterState& state, const api::ResourceName& kind,
+void filter_objects(ClusterState& state, const api::ResourceName& resource,
                     const std::function<bool(api::Value& object)>& change) {
   const store::Range keys = registry::key_range(
-      {api::find_resource(kind.group, kind.version, kind.resource), "", "", ""});
+      {api::find_resource(resource.group, resource.version, resource.resource), "", "", ""});
   for (Record& record : state.records) {
     if (!keys.contains(record.item->key)) continue;
     const auto stored =

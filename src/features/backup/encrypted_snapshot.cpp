@@ -77,11 +77,11 @@ class Writer {
                                    std::size_t size) {
     auto* writer = static_cast<Writer*>(self);
     const std::string_view text(static_cast<const char*>(bytes), size);
-    writer->written_ = writer->file_.write(writer->encryptor_.add(text));
-    return writer->written_ ? static_cast<la_ssize_t>(size) : -1;
+    writer->write_result_ = writer->file_.write(writer->encryptor_.add(text));
+    return writer->write_result_ ? static_cast<la_ssize_t>(size) : -1;
   }
   Result<void> check(int code) const {
-    if (!written_) return written_;  // a full disk
+    if (!write_result_) return write_result_;  // a full disk
     if (code == ARCHIVE_OK) return {};
     const char* reason = archive_error_string(archive_);
     return Error{Code::internal,
@@ -91,7 +91,7 @@ class Writer {
   pki::AgeEncryptor encryptor_;
   files::AtomicFile file_;
   archive* archive_;
-  Result<void> written_;
+  Result<void> write_result_;
 };
 
 Result<void> add_keys(Writer& writer, const ClusterKeys& keys, WallTime time) {

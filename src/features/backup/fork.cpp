@@ -120,7 +120,7 @@ Task<Result<void>> read_state(Env env, ForkArguments arguments, State* state) {
 
 // Warns about what the copy does not call (apiserver::Options::isolated), and marks aggregated
 // APIServices unavailable.
-void report_isolation(ClusterState& state, WallTime now) {
+void apply_isolation(ClusterState& state, WallTime now) {
   std::map<std::string, std::vector<std::string>> names;  // by consequence
   const auto add_webhooks = [&](const auto& configuration) {
     for (const auto webhook : configuration->webhooks()) {
@@ -154,7 +154,7 @@ Task<Result<void>> build_fork_database(Env env, ForkArguments arguments,
   *service_cidr = state->service_cidr;
   remove_published_keys(*state);
   remove_tokens(*state);
-  report_isolation(*state, env.clock->wall());
+  apply_isolation(*state, env.clock->wall());
   SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, options));
   store::SqliteOptions sqlite;
   sqlite.path = options.data_dir + "/state.db";

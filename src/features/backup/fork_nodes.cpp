@@ -30,10 +30,10 @@ Task<void> sync_pod(Env env, client::Client* client, client::ObjectPtr object) {
   if (pod.spec().node_name().empty()) co_return;
   const client::Ref ref = client::resources::kPods.at(pod.key());
   if (pod.deleting()) {
-    client::DeleteOptions now;
-    now.grace_period_seconds = 0;
-    now.uid = pod.uid();
-    (void)co_await client->remove(ref, now);  // NotFound is fine
+    client::DeleteOptions options;
+    options.grace_period_seconds = 0;
+    options.uid = pod.uid();
+    (void)co_await client->remove(ref, options);  // NotFound is fine
     co_return;
   }
   const std::string& phase = pod.status().phase();

@@ -50,7 +50,7 @@ Result<process::ServerOptions> options_of(const RestoreRequest& r, const std::st
 }
 
 // Checks whether keys exist, because loading missing keys would generate new ones.
-bool has_keys(const RestoreRequest& r, const std::string& pki) {
+bool has_encryption_keys(const RestoreRequest& r, const std::string& pki) {
   std::error_code ec;
   return !r.encryption_keys.empty() || !r.encryption_keys_command.empty() ||
          fs::exists(pki + "/encryption.keys", ec);
@@ -66,7 +66,7 @@ Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
   SKIFF_CO_TRY(const process::ServerOptions options, options_of(r, r.data_dir));
   store::SqliteOptions sqlite;
   sqlite.path = path;
-  if (has_keys(r, r.data_dir + "/pki")) {
+  if (has_encryption_keys(r, r.data_dir + "/pki")) {
     const auto encryption = membership::Encryption::open(env, options);
     if (encryption) sqlite.encryptor = (*encryption)->encryptor();
   }
@@ -201,7 +201,7 @@ Result<Encryptors> find_encryptors(Env env, const RestoreRequest& r,
   Encryptors out;
   const bool external_keys = !r.encryption_keys.empty() || !r.encryption_keys_command.empty();
   const std::string pki = verified.pki.empty() ? r.data_dir + "/pki" : verified.pki;
-  if (!has_keys(r, pki)) {
+  if (!has_encryption_keys(r, pki)) {
     // The server encrypts the configured resources on its first start.
     if (verified.pki.empty()) return out;
     return bad_request(

@@ -29,9 +29,9 @@ Result<SnapshotSchedulerOptions> snapshot_scheduler_options(
   o.encrypt = [env, file, keys, &encryption](const std::string& snapshot,
                                              const std::string& encrypted) -> Result<void> {
     SKIFF_TRY(const std::string passphrase, read_passphrase(file, true));
-    ClusterKeys now = keys;
-    now.encryption = encryption.keys_for_snapshot();
-    return encrypt_snapshot(*env.random, passphrase, now, snapshot, encrypted);
+    ClusterKeys current_keys = keys;
+    current_keys.encryption = encryption.keys_for_snapshot();
+    return encrypt_snapshot(*env.random, passphrase, current_keys, snapshot, encrypted);
   };
   return o;
 }
@@ -68,8 +68,8 @@ Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(const Feature::Se
       new ServerSnapshots(env, options, std::move(scheduler), std::move(save), store));
   ServerSnapshots* self = out.get();
   const SnapshotTargets& targets = settings.targets;
-  if (!targets.bucket.empty()) {
-    SKIFF_TRY(upload.location, s3::ObjectUrl::parse(targets.bucket));
+  if (!targets.s3_url.empty()) {
+    SKIFF_TRY(upload.location, s3::ObjectUrl::parse(targets.s3_url));
     upload.keep = static_cast<std::size_t>(targets.s3_retention > 0 ? targets.s3_retention
                                                                     : settings.retention);
     s3::Settings s3_settings = targets.s3;

@@ -171,8 +171,8 @@ Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments arguments) {
     }
     SKIFF_CO_TRY(out.encryption, files::read(path));
   }
-  const auto about = co_await cli::get_json(client->get(), "/skiff/v1/ca");
-  if (about) out.settings = (*about)["settings"];
+  const auto ca_info = co_await cli::get_json(client->get(), "/skiff/v1/ca");
+  if (ca_info) out.settings = (*ca_info)["settings"];
   co_return out;
 }
 

@@ -37,7 +37,7 @@ void add_snapshot_flags(cli::Flags& f, SnapshotSettings& settings) {
   f.add("snapshot-passphrase-file", &p.passphrase_file, "FILE",
         "encrypt snapshots with the passphrase in this file and include the cluster's keys, so "
         "that they can be restored on a new machine");
-  f.add("snapshot-s3", &p.bucket, "s3://BUCKET/FOLDER",
+  f.add("snapshot-s3", &p.s3_url, "s3://BUCKET/FOLDER",
         "S3 location to upload automatic snapshots to");
   f.add("snapshot-s3-retention", &p.s3_retention, "N",
         "number of snapshots to keep in S3 (default: --snapshot-retention)");
@@ -51,8 +51,8 @@ Result<void> check_snapshot_flags(SnapshotSettings& settings) {
   if (settings.retention < 1) return bad_request("--snapshot-retention: expected 1 or more");
   const SnapshotTargets& p = settings.targets;
   if (p.s3_retention < 0) return bad_request("--snapshot-s3-retention: expected 1 or more");
-  if (p.bucket.empty()) return {};
-  const auto location = s3::ObjectUrl::parse(p.bucket);
+  if (p.s3_url.empty()) return {};
+  const auto location = s3::ObjectUrl::parse(p.s3_url);
   if (!location) return annotate(location.error(), "--snapshot-s3");
   if (p.passphrase_file.empty()) {
     return bad_request(

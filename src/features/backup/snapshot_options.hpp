@@ -12,7 +12,7 @@ namespace skiff::backup {
 
 struct SnapshotTargets {
   std::string passphrase_file;    // "": snapshots are unencrypted and contain no keys
-  std::string bucket;             // "s3://BUCKET/FOLDER"; "": none
+  std::string s3_url;             // "s3://BUCKET/FOLDER"; "": none
   std::int64_t s3_retention = 0;  // 0: same retention as the local directory
   s3::Settings s3;
 };

@@ -28,13 +28,13 @@ bool is_node_component(std::string_view name) {
 }
 
 Result<void> divide_components(const std::string& list, HardenedSettings& out) {
-  std::vector<std::string> of_agent = split_nonempty<std::string>(list, ",");
-  if (std::ranges::count(of_agent, "kubelet") > 0) {
+  std::vector<std::string> agent_components = split_nonempty<std::string>(list, ",");
+  if (std::ranges::count(agent_components, "kubelet") > 0) {
     return bad_request("--hardened installs a node, and cannot be combined with --disable kubelet");
   }
   out.control_plane.set("disable", list.empty() ? "kubelet" : "kubelet," + list);
-  std::erase_if(of_agent, [](const std::string& name) { return !is_node_component(name); });
-  out.agent.set("disable", join(of_agent, ","));
+  std::erase_if(agent_components, [](const std::string& name) { return !is_node_component(name); });
+  out.agent.set("disable", join(agent_components, ","));
   return {};
 }
 

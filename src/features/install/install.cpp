@@ -39,7 +39,7 @@ namespace fs = std::filesystem;
 using api::Value;
 
 constexpr const char* kOwnProgram = "/proc/self/exe";
-constexpr Duration kTimeout = 60s;
+constexpr Duration kServiceTimeout = 60s;
 constexpr Duration kNodeTimeout = 30s;
 
 Error filesystem_error(const std::string& what, const std::error_code& reason) {
@@ -173,7 +173,7 @@ Task<bool> is_api_ready(Env env, std::string kubeconfig) {
 // unless that server is on this machine.
 Task<bool> wait_ready(Env env, const ServiceManager* service, process::ServerOptions options) {
   const bool must_join = options.agent && (service->is_hardened() || has_joined(options.data_dir));
-  const TimePoint deadline = env.clock->now() + kTimeout;
+  const TimePoint deadline = env.clock->now() + kServiceTimeout;
   while (env.clock->now() < deadline) {
     co_await env.clock->sleep_for(options.agent ? 2s : 100ms);
     if (!service->active()) continue;
@@ -189,7 +189,7 @@ Task<bool> wait_ready(Env env, const ServiceManager* service, process::ServerOpt
 // Starts the control plane of a hardened installation, and lets a new agent join it.
 Task<Result<void>> start_control_plane(Env env, ServiceManager* service, std::string agent_dir) {
   bool ready = false;
-  const TimePoint deadline = env.clock->now() + kTimeout;
+  const TimePoint deadline = env.clock->now() + kServiceTimeout;
   const bool started = service->restart_control_plane().has_value();
   while (started && !ready && env.clock->now() < deadline) {
     co_await env.clock->sleep_for(100ms);

@@ -19,13 +19,13 @@ namespace {
 namespace fs = std::filesystem;
 
 // Commands are constant strings, so they need no quoting.
-bool succeeds(const std::string& command) {
+bool try_run(const std::string& command) {
   const int status = std::system((command + " >/dev/null 2>&1").c_str());  // NOLINT
   return WIFEXITED(status) && WEXITSTATUS(status) == 0;
 }
 
 Result<void> run(const std::string& command) {
-  if (succeeds(command)) return {};
+  if (try_run(command)) return {};
   return Error{Code::unavailable, "command failed: " + command};
 }
 
@@ -171,7 +171,7 @@ WantedBy=multi-user.target
   Result<void> stop() override {
     return run(is_hardened() ? "systemctl stop skiff skiff-control-plane" : "systemctl stop skiff");
   }
-  bool active() const override { return succeeds("systemctl is-active skiff"); }
+  bool active() const override { return try_run("systemctl is-active skiff"); }
   Result<void> remove() override {
     for (const fs::path unit : {kServiceUnit, kControlPlaneUnit}) {
       std::error_code ec;
@@ -226,11 +226,11 @@ depend() {
   }
   Result<void> restart() override { return run("rc-service skiff restart"); }
   Result<void> stop() override { return run("rc-service --ifstarted skiff stop"); }
-  bool active() const override { return succeeds("rc-service skiff status"); }
+  bool active() const override { return try_run("rc-service skiff status"); }
   Result<void> remove() override {
     std::error_code ec;
     if (!fs::exists(kScript, ec)) return {};
-    succeeds("rc-service skiff stop");  // it may not run
+    try_run("rc-service skiff stop");  // it may not run
     SKIFF_CHECK(run("rc-update del skiff default"));
     fs::remove(kScript, ec);
     fs::remove("/var/log/skiff.log", ec);

@@ -116,7 +116,7 @@ std::uint16_t port_of(int fd) {
 Result<void> redirect_egress_to(std::uint16_t port) {
   constexpr std::uint8_t kTcp = IPPROTO_TCP;
   netlink::Bytes target;
-  nft::append_part(target, *IpAddress::parse(kBridgeAddress));
+  nft::append_address(target, *IpAddress::parse(kBridgeAddress));
   netlink::Bytes target_port;
   nft::append_port(target_port, port);
   using nft::Compare;

@@ -42,7 +42,7 @@ bool is_named(const Object& object, std::string_view plural, std::string_view na
   return object.plural == plural && object.view().ns() == kSystem && object.view().name() == name;
 }
 
-bool is_of_traefik_release(const Object& object) {
+bool belongs_to_traefik_release(const Object& object) {
   const auto view = object.view();
   if (object.is<corev1::Secret>() && view.ns() == kSystem && view.labels()["owner"] == "helm") {
     return view.labels()["name"] == "traefik";
@@ -56,7 +56,7 @@ bool is_of_traefik_release(const Object& object) {
 bool needs_traefik(const Object& object) {
   const bool is_traefik_kind =
       object.group == "traefik.io" || object.group == "traefik.containo.us";
-  return (is_traefik_kind && !is_of_traefik_release(object)) ||
+  return (is_traefik_kind && !belongs_to_traefik_release(object)) ||
          is_named(object, "helmchartconfigs", "traefik");
 }
 
@@ -116,8 +116,8 @@ void add_dependents(const std::vector<Object>& objects, std::set<std::string>& u
 }
 
 // Returns true if that completes the object's deletion.
-bool remove_finalizers(Object& object, bool k3s_cloud_controller) {
-  const auto is_of_k3s = [&](const std::string& name) {
+bool remove_k3s_finalizers(Object& object, bool k3s_cloud_controller) {
+  const auto is_k3s_finalizer = [&](const std::string& name) {
     if (object.is<corev1::Node>()) {
       return name == "wrangler.cattle.io/node" ||
              name == "wrangler.cattle.io/managed-etcd-controller";
@@ -128,8 +128,8 @@ bool remove_finalizers(Object& object, bool k3s_cloud_controller) {
     }
     return object.group == "helm.cattle.io" && name == "wrangler.cattle.io/on-helm-chart-remove";
   };
-  return object.edit_metadata().finalizers().erase_if(is_of_k3s) && object.view().deleting() &&
-         object.view().metadata().finalizers().empty();
+  return object.edit_metadata().finalizers().erase_if(is_k3s_finalizer) &&
+         object.view().deleting() && object.view().metadata().finalizers().empty();
 }
 
 // k3s' cloud controller sets the provider ID of the nodes.
@@ -167,8 +167,9 @@ AddOns remove_add_ons(std::vector<Object>& objects) {
     out.has_custom_dns |= is_named(object, "configmaps", "coredns-custom");
     if (is_always_kept(object)) continue;
     const bool replaced = std::ranges::count(kReplacedAddons, addon) != 0 ||
-                          (removes_traefik && is_of_traefik_release(object));
-    if (!replaced && !is_generated(object) && !remove_finalizers(object, k3s_cloud_controller)) {
+                          (removes_traefik && belongs_to_traefik_release(object));
+    if (!replaced && !is_generated(object) &&
+        !remove_k3s_finalizers(object, k3s_cloud_controller)) {
       continue;
     }
     uids.insert(object.view().uid());

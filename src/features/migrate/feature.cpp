@@ -53,13 +53,13 @@ Task<Result<void>> run_migration(Env env, Request request) {
   SKIFF_CO_TRY(K3sDirectory k3s, K3sDirectory::open(request.from));
   request.node_only = request.node_only || !k3s.is_server();
   SKIFF_CO_CHECK(check_directories(request, k3s));
-  const std::string user = k3s.find_process_using();
-  if (!user.empty() && !request.dry_run) {
-    co_return Error{Code::conflict, "process " + user + " is using " + k3s.path() +
+  const std::string process_name = k3s.find_process_using();
+  if (!process_name.empty() && !request.dry_run) {
+    co_return Error{Code::conflict, "process " + process_name + " is using " + k3s.path() +
                                         "; stop k3s and its pods with k3s-killall.sh"};
   }
   SKIFF_CO_TRY(Plan plan,
-               make_plan(request, k3s, user.empty() ? Writer::stopped : Writer::running));
+               make_plan(request, k3s, process_name.empty() ? Writer::stopped : Writer::running));
   print_report(plan);
   if (plan.unsupported > 0 && !request.skip_unsupported) {
     co_return invalid("some objects cannot be imported; set --skip-unsupported to leave them out");

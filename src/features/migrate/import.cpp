@@ -175,9 +175,9 @@ Task<Result<void>> import_plan(Env env, Request request, K3sDirectory k3s, Plan 
   SKIFF_CO_CHECK(record.write(stage.path()));
   SKIFF_CO_CHECK(destination.flush());
   // Copying can take long.
-  if (const std::string user = k3s.find_process_using(); !user.empty()) {
+  if (const std::string process_name = k3s.find_process_using(); !process_name.empty()) {
     co_return Error{Code::conflict,
-                    "process " + user + " began to use " + k3s.path() + " meanwhile"};
+                    "process " + process_name + " began to use " + k3s.path() + " meanwhile"};
   }
   SKIFF_CO_CHECK(check_destination(request));
   SKIFF_CO_CHECK(destination.move_from(stage.path()));

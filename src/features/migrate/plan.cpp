@@ -50,10 +50,10 @@ Result<std::string> datastore_path(const Request& request, const K3sDirectory& k
 }
 
 Result<Decryption> load_decryption(const Request& request, const K3sDirectory& k3s) {
-  constexpr const char* kOwn = "server/cred/encryption-config.json";
+  constexpr const char* kK3sConfig = "server/cred/encryption-config.json";
   std::string path = request.encryption_config;
-  if (path.empty() && !k3s.has(kOwn)) return Decryption();
-  if (path.empty()) path = k3s.path() + "/" + kOwn;
+  if (path.empty() && !k3s.has(kK3sConfig)) return Decryption();
+  if (path.empty()) path = k3s.path() + "/" + kK3sConfig;
   SKIFF_TRY(const api::Value configuration, cli::read_yaml_file(path));
   Result<Decryption> keys = Decryption::from_configuration(configuration);
   if (!keys) return annotate(keys.error(), path);
@@ -113,7 +113,7 @@ void add_node_settings(const Request& request, Settings& settings) {
   if (::access(kK3sRegistries, F_OK) == 0) settings.values.emplace("registries", kK3sRegistries);
 }
 
-Result<void> plan_nodes(Plan& plan) {
+Result<void> plan_own_node(Plan& plan) {
   const std::vector<corev1::Node> nodes = nodes_of(plan.objects);
   SKIFF_TRY(const corev1::Node own, find_own_node(nodes, plan.node_name));
   plan.settings = translate_flags(k3s_flags_of(own));
@@ -211,7 +211,7 @@ Result<void> plan_cluster(const Request& request, const K3sDirectory& k3s, Write
   SKIFF_TRY(DecodedObjects decoded, decode_objects(std::move(datastore), decryption));
   plan.objects = std::move(decoded.objects);
   plan.unsupported = decoded.unsupported.size();
-  SKIFF_CHECK(plan_nodes(plan));
+  SKIFF_CHECK(plan_own_node(plan));
   add_service_ranges(plan);
   plan_add_ons(request, plan);
   plan_other_nodes(plan);

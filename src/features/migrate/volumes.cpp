@@ -69,12 +69,14 @@ void adopt_volume(Object& object, const StorageNodes& nodes, const std::string& 
     return finalizer == "external-provisioner.volume.kubernetes.io/finalizer";
   });
   object.edit_metadata().finalizers().add(local_path::kProvisioner);
-  const auto next = api::edit<corev1::PersistentVolume>(object.document).spec();
+  const auto spec_editor = api::edit<corev1::PersistentVolume>(object.document).spec();
   // The kind stays, because fsGroup changes the modes of the files only in a `local` volume.
   if (local) {
-    next.local().set_path(storage + "/" + name);
+    spec_editor.local().set_path(storage + "/" + name);
   } else {
-    next.host_path().set_path(storage + "/" + name).set_type(corev1::HostPathType::kDirectory);
+    spec_editor.host_path()
+        .set_path(storage + "/" + name)
+        .set_type(corev1::HostPathType::kDirectory);
   }
 }
 

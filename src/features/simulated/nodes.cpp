@@ -69,11 +69,11 @@ api::Document<Node> new_node(const std::string& name, std::int64_t number, const
 
 struct Nodes::State {
   // A step that is due unless the pod has changed meanwhile: then another one was planned.
-  struct Due {
+  struct ScheduledStep {
     TimePoint when;
     NamespacedName pod;
-    std::string revision;
-    bool operator<(const Due& other) const { return when > other.when; }
+    std::string resource_version;
+    bool operator<(const ScheduledStep& other) const { return when > other.when; }
   };
 
   State(Env env_, client::Client& client_, client::InformerFactory& informers, Options options_)
@@ -87,11 +87,11 @@ struct Nodes::State {
       const std::string& node = pod.spec().node_name();
       return node.empty() ? std::vector<std::string>() : std::vector<std::string>{node};
     });
-    nodes.add_handler([this](const Ptr<Node>& before, const Ptr<Node>& now) {
-      if (now) node_changed(before, *now);
+    nodes.add_handler([this](const Ptr<Node>& before, const Ptr<Node>& current) {
+      if (current) node_changed(before, *current);
     });
     pods.add_handler(
-        [this](const Ptr<Pod>& before, const Ptr<Pod>& now) { pod_changed(before, now); });
+        [this](const Ptr<Pod>& before, const Ptr<Pod>& current) { pod_changed(before, current); });
   }
 
   bool is_simulated(const std::string& node) const {
@@ -109,11 +109,11 @@ struct Nodes::State {
     for (const Ptr<Pod>& pod : pods.by_index(kPodsByNode, node.name())) plan(*pod);
   }
 
-  void pod_changed(const Ptr<Pod>& before, const Ptr<Pod>& now) {
-    const Pod pod = now ? *now : *before;
+  void pod_changed(const Ptr<Pod>& before, const Ptr<Pod>& current) {
+    const Pod pod = current ? *current : *before;
     const std::string& address = pod.status().pod_ip();
-    if (!address.empty()) addresses.set(address, now && !api::is_pod_terminal(*now));
-    if (now && is_simulated(pod.spec().node_name())) plan(pod);
+    if (!address.empty()) addresses.set(address, current && !api::is_pod_terminal(*current));
+    if (current && is_simulated(pod.spec().node_name())) plan(pod);
   }
 
   void plan(Pod pod) {
@@ -124,9 +124,9 @@ struct Nodes::State {
   }
 
   // Returns the write for a due step, or nullopt if the step is stale.
-  std::optional<Write> write_for_step(const Due& next) {
+  std::optional<Write> write_for_step(const ScheduledStep& next) {
     const Ptr<Pod> pod = pods.get(next.pod);
-    if (!pod || pod->resource_version() != next.revision) return std::nullopt;
+    if (!pod || pod->resource_version() != next.resource_version) return std::nullopt;
     if (!is_simulated(pod->spec().node_name())) return std::nullopt;
     const bool starts = !pod->status().has_start_time() && !pod->deleting();
     const std::string address = starts ? addresses.take() : "";
@@ -151,7 +151,7 @@ struct Nodes::State {
 
   Task<void> write_steps() {
     std::vector<Write> writes;
-    std::vector<Due> steps;
+    std::vector<ScheduledStep> steps;
     const TimePoint now = env.clock->now();
     while (!due.empty() && due.top().when <= now && writes.size() < kBatch) {
       if (auto write = write_for_step(due.top())) {
@@ -207,8 +207,8 @@ struct Nodes::State {
       }
       const TimePoint next = due.top().when;
       if (next > env.clock->now()) {
-        Task<void> time = env.clock->sleep_until(next);
-        co_await race(std::move(time), work_added.wait());
+        Task<void> sleeping = env.clock->sleep_until(next);
+        co_await race(std::move(sleeping), work_added.wait());
         continue;
       }
       co_await write_steps();
@@ -239,11 +239,11 @@ struct Nodes::State {
     }
     while (!writes.empty()) {
       const std::size_t count = std::min(kBatch, writes.size());
-      const auto middle = writes.end() - static_cast<std::ptrdiff_t>(count);
-      std::vector<Write> some(std::make_move_iterator(middle),
-                              std::make_move_iterator(writes.end()));
-      writes.erase(middle, writes.end());
-      const auto results = co_await client.batch(std::move(some));
+      const auto batch_begin = writes.end() - static_cast<std::ptrdiff_t>(count);
+      std::vector<Write> batch(std::make_move_iterator(batch_begin),
+                               std::make_move_iterator(writes.end()));
+      writes.erase(batch_begin, writes.end());
+      const auto results = co_await client.batch(std::move(batch));
       for (const auto& result : results) {
         if (result || result.error().code == Code::already_exists) continue;
         log::warn("simulated", "failed to create simulated node", {{"error", result.error()}});
@@ -257,7 +257,7 @@ struct Nodes::State {
   client::TypedInformer<Node> nodes;
   client::TypedInformer<Pod> pods;
   Signal work_added;
-  std::priority_queue<Due> due;
+  std::priority_queue<ScheduledStep> due;
   std::vector<std::string> not_ready;  // names of simulated nodes
   Addresses addresses;
 };

@@ -21,7 +21,7 @@ using corev1::PodStatus;
 constexpr Duration kJobRunTime = 1s;
 constexpr Duration kInitialBackOff = 10s;  // as a kubelet's, doubling
 constexpr Duration kMaxBackOff = 5min;
-constexpr int kTerminated = 143;  // ended by SIGTERM
+constexpr int kSigtermExitCode = 143;
 
 // A pseudo-random number that depends only on the arguments.
 std::uint64_t pod_hash(Pod pod, std::string_view purpose, std::int64_t attempt) {
@@ -185,7 +185,7 @@ std::optional<Step> exit_step(Pod pod, const Rule& rule, const std::string& runn
 Step deletion_step(Pod pod, WallTime now) {
   const bool has_finalizers = !pod.metadata().finalizers().empty();
   if (!has_finalizers || api::is_pod_terminal(pod)) return {Duration::zero(), true, {}};
-  return {Duration::zero(), false, exited_status(pod, kTerminated, format_time(now))};
+  return {Duration::zero(), false, exited_status(pod, kSigtermExitCode, format_time(now))};
 }
 
 }  // namespace

@@ -46,8 +46,8 @@ std::string chart(const SimReport& report, const char* title, const char* unit, 
   for (const SimSample& s : report.samples) {
     for (const Line& line : lines) top = std::max(top, line.value(s));
   }
-  const double whole = std::max<double>(static_cast<double>(report.scenario.duration.count()), 1);
-  const auto x = [&](Duration at) { return static_cast<double>(at.count()) / whole * kWidth; };
+  const double total = std::max<double>(static_cast<double>(report.scenario.duration.count()), 1);
+  const auto x = [&](Duration at) { return static_cast<double>(at.count()) / total * kWidth; };
   std::string out = fmt::format("<figure><figcaption>{}", title);
   for (const Line& line : lines) {
     out += fmt::format(" <span class=\"{}\">{}</span>", line.color, line.name);
@@ -131,8 +131,8 @@ std::string as_text(const SimReport& report) {
   for (const SimEvent& e : report.scenario.events) {
     out += fmt::format("{:>7}  {}\n", duration_text(e.at), e.text);
   }
-  if (!report.problems.empty()) out += "\nWarning events:\n";
-  for (const SimProblem& p : report.problems) {
+  if (!report.warnings.empty()) out += "\nWarning events:\n";
+  for (const SimWarning& p : report.warnings) {
     out += fmt::format("{:>6}x  {}: {}\n", p.count, p.reason, p.message);
   }
   return out;
@@ -160,7 +160,7 @@ std::string as_html(const SimReport& report) {
   for (const SimEvent& e : report.scenario.events) {
     out += "<tr><td>" + duration_text(e.at) + "<td>" + escaped(e.text);
   }
-  for (const SimProblem& p : report.problems) {
+  for (const SimWarning& p : report.warnings) {
     out += fmt::format("<tr><td>{}&times;<td><b>{}</b> {}", p.count, escaped(p.reason),
                        escaped(p.message));
   }

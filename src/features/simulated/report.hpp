@@ -22,7 +22,7 @@ struct SimSample {
   double memory = 0;
 };
 
-struct SimProblem {
+struct SimWarning {
   std::string reason;   // of a Warning event
   std::string message;  // of the latest
   std::int64_t count = 0;
@@ -32,7 +32,7 @@ struct SimReport {
   std::string name;  // of the file
   SimScenario scenario;
   std::vector<SimSample> samples;
-  std::vector<SimProblem> problems;  // the most frequent first
+  std::vector<SimWarning> warnings;  // the most frequent first
   std::string checksum;              // checksum of all pod placements; deterministic per seed
   double seconds = 0;                // elapsed time
 };

@@ -14,9 +14,9 @@ Result<DurationRange> parse_duration_range(const std::string& text) {
   const std::size_t dash = text.find('-');
   SKIFF_TRY(const Duration minimum, api::parse_go_duration(text.substr(0, dash)));
   if (dash == std::string::npos) return DurationRange{minimum, minimum};
-  SKIFF_TRY(const Duration limit, api::parse_go_duration(text.substr(dash + 1)));
-  if (limit < minimum) return bad_request(text + ": the shorter duration must come first");
-  return DurationRange{minimum, limit};
+  SKIFF_TRY(const Duration maximum, api::parse_go_duration(text.substr(dash + 1)));
+  if (maximum < minimum) return bad_request(text + ": the shorter duration must come first");
+  return DurationRange{minimum, maximum};
 }
 
 // "10%"

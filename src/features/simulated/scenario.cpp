@@ -18,7 +18,7 @@ Result<std::string> read_manifest(const std::filesystem::path& directory, const 
   return files::read(directory / name.as_string());
 }
 
-std::string names_of(const std::vector<std::string>& nodes) {
+std::string join_names(const std::vector<std::string>& nodes) {
   std::string out;
   for (const std::string& n : nodes) out += (out.empty() ? "" : ", ") + n;
   return out;
@@ -38,7 +38,7 @@ Result<SimEvent> parse_event(const Value& document, const std::filesystem::path&
     } else if (name == "silent" || name == "back") {
       out.kind = name == "silent" ? Kind::node_failure : Kind::node_recovery;
       for (const Value& node : m.value.items()) out.nodes.push_back(node.as_string());
-      out.text = names_of(out.nodes) + (name == "silent" ? " become unreachable" : " recover");
+      out.text = join_names(out.nodes) + (name == "silent" ? " become unreachable" : " recover");
     } else if (name == "restart") {
       out.kind = Kind::restart;
       out.text = "the control plane is killed and starts again";

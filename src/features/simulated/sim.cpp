@@ -36,8 +36,8 @@ struct Amount {
 };
 
 double fraction(const Quantity& part, const Quantity& whole) {
-  const auto all = static_cast<double>(whole.milli_value());
-  return all == 0 ? 0 : static_cast<double>(part.milli_value()) / all;
+  const auto total = static_cast<double>(whole.milli_value());
+  return total == 0 ? 0 : static_cast<double>(part.milli_value()) / total;
 }
 
 template <class T>
@@ -84,18 +84,18 @@ SimSample take_sample(Cluster& cluster, Duration at) {
   return out;
 }
 
-std::vector<SimProblem> count_warnings(Cluster& cluster) {
-  std::map<std::string, SimProblem> by_reason;
+std::vector<SimWarning> count_warnings(Cluster& cluster) {
+  std::map<std::string, SimWarning> by_reason;
   for (const auto& event : list_all<Event>(cluster)) {
     if (event->type() != "Warning") continue;
-    SimProblem& p = by_reason[event->reason()];
+    SimWarning& p = by_reason[event->reason()];
     p.reason = event->reason();
     p.message = event->message();
     p.count += std::max<std::int64_t>(event->count(), 1);
   }
-  std::vector<SimProblem> out;
+  std::vector<SimWarning> out;
   for (auto& [reason, p] : by_reason) out.push_back(std::move(p));
-  std::ranges::stable_sort(out, std::greater<>(), &SimProblem::count);
+  std::ranges::stable_sort(out, std::greater<>(), &SimWarning::count);
   return out;
 }
 
@@ -154,7 +154,7 @@ Result<SimReport> run_scenario(const std::string& name, SimScenario scenario) {
     run_to(at);
     out.samples.push_back(take_sample(cluster, at));
   }
-  out.problems = count_warnings(cluster);
+  out.warnings = count_warnings(cluster);
   out.checksum = checksum(cluster);
   out.scenario = std::move(scenario);
   out.seconds = std::chrono::duration<double>(real_clock.now() - began).count();

@@ -301,7 +301,7 @@ Task<Result<std::unique_ptr<ResponseReader>>> perform(std::shared_ptr<Pool> pool
     Task<Result<void>> exchanging = response->exchange(std::move(out));
     const Result<void> read = co_await std::move(exchanging);
     if (read) co_return response;
-    if (!may_retry || response->received_bytes()) co_return read.error();
+    if (!may_retry || response->has_received()) co_return read.error();
   }
 }
 

@@ -100,18 +100,18 @@ struct H2cConnection::Callbacks {
                     std::size_t name_size, const std::uint8_t* value, std::size_t value_size,
                     std::uint8_t, void* connection) {
     constexpr std::size_t kFieldCost = 32;
-    StreamState* t = notify_stream(connection, frame->hd.stream_id);
-    if (t == nullptr) return 0;
-    t->header_bytes += name_size + value_size + kFieldCost;
-    if (t->header_bytes > static_cast<H2cConnection*>(connection)->options_.max_header_bytes) {
+    StreamState* state = notify_stream(connection, frame->hd.stream_id);
+    if (state == nullptr) return 0;
+    state->header_bytes += name_size + value_size + kFieldCost;
+    if (state->header_bytes > static_cast<H2cConnection*>(connection)->options_.max_header_bytes) {
       return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     }
     std::string key(name, name + name_size);
     std::string text(value, value + value_size);
     if (key == ":status") {
-      std::from_chars(text.data(), text.data() + text.size(), t->status);
-    } else if (t->status >= 200) {
-      (t->responded ? t->trailers : t->headers).add(std::move(key), std::move(text));
+      std::from_chars(text.data(), text.data() + text.size(), state->status);
+    } else if (state->status >= 200) {
+      (state->responded ? state->trailers : state->headers).add(std::move(key), std::move(text));
     }
     return 0;
   }
@@ -120,28 +120,29 @@ struct H2cConnection::Callbacks {
                   const std::uint8_t* bytes, std::size_t size, void* connection) {
     // One slow reader must not hold up the other streams.
     nghttp2_session_consume_connection(session, size);
-    if (StreamState* t = notify_stream(connection, stream))
-      t->unread.append(reinterpret_cast<const char*>(bytes), size);
+    if (StreamState* state = notify_stream(connection, stream))
+      state->unread.append(reinterpret_cast<const char*>(bytes), size);
     return 0;
   }
 
   static int received(nghttp2_session*, const nghttp2_frame* frame, void* connection) {
     if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA) return 0;
-    StreamState* t = notify_stream(connection, frame->hd.stream_id);
-    if (t == nullptr || t->status < 200) return 0;
-    t->complete = (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
-    if (!std::exchange(t->responded, true)) t->header_only = t->complete;
+    StreamState* state = notify_stream(connection, frame->hd.stream_id);
+    if (state == nullptr || state->status < 200) return 0;
+    state->complete = (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
+    if (!std::exchange(state->responded, true)) state->header_only = state->complete;
     return 0;
   }
 
   static int sent(nghttp2_session*, const nghttp2_frame* frame, void* connection) {
     if (frame->hd.type != NGHTTP2_HEADERS) return 0;
-    if (StreamState* t = notify_stream(connection, frame->hd.stream_id)) t->headers_sent = true;
+    if (StreamState* state = notify_stream(connection, frame->hd.stream_id))
+      state->headers_sent = true;
     return 0;
   }
 
   static int closed(nghttp2_session*, std::int32_t stream, std::uint32_t, void* connection) {
-    if (StreamState* t = notify_stream(connection, stream)) t->closed = true;
+    if (StreamState* state = notify_stream(connection, stream)) state->closed = true;
     static_cast<H2cConnection*>(connection)->streams_.erase(stream);
     return 0;
   }
@@ -153,11 +154,12 @@ struct H2cConnection::Callbacks {
 
   static ssize_t body(nghttp2_session*, std::int32_t stream, std::uint8_t* into, std::size_t size,
                       std::uint32_t* flags, nghttp2_data_source*, void* connection) {
-    StreamState* t = notify_stream(connection, stream);
-    if (t == nullptr || (t->unsent.empty() && !t->finished)) return NGHTTP2_ERR_DEFERRED;
-    size = t->unsent.copy(reinterpret_cast<char*>(into), size);
-    t->unsent.erase(0, size);
-    if (t->unsent.empty() && t->finished) *flags |= NGHTTP2_DATA_FLAG_EOF;
+    StreamState* state = notify_stream(connection, stream);
+    if (state == nullptr || (state->unsent.empty() && !state->finished))
+      return NGHTTP2_ERR_DEFERRED;
+    size = state->unsent.copy(reinterpret_cast<char*>(into), size);
+    state->unsent.erase(0, size);
+    if (state->unsent.empty() && state->finished) *flags |= NGHTTP2_DATA_FLAG_EOF;
     return static_cast<ssize_t>(size);
   }
 };

@@ -12,7 +12,7 @@
 namespace skiff::http {
 namespace {
 
-thread_local std::string thread_exceptions;
+thread_local std::string thread_proxy_exceptions;
 
 // IPv4 addresses are in their IPv4-mapped form.
 using AddressBytes = std::array<std::uint8_t, 16>;
@@ -46,7 +46,7 @@ bool matches_entry(std::string_view entry, std::string_view host, std::uint16_t 
   if (entry == "*") return true;
   const auto address = address_bytes(host);
   if (entry.find('/') != std::string_view::npos) return address && in_cidr(*address, entry);
-  if (const auto alone = address_bytes(entry)) return alone == address;
+  if (const auto entry_address = address_bytes(entry)) return entry_address == address;
   const std::size_t colon = entry.rfind(':');
   if (colon != std::string_view::npos && !entry.ends_with(']')) {
     if (entry.substr(colon + 1) != std::to_string(port)) return false;
@@ -68,8 +68,8 @@ std::string_view proxy_variable(const char* name, const char* lower_case) {
 
 void allow_proxy(ClientRequest& request) { request.headers.set(std::string(kProxyAllowed), ""); }
 
-void set_proxy_exceptions(std::string list) { thread_exceptions = std::move(list); }
-const std::string& proxy_exceptions() { return thread_exceptions; }
+void set_proxy_exceptions(std::string list) { thread_proxy_exceptions = std::move(list); }
+const std::string& proxy_exceptions() { return thread_proxy_exceptions; }
 
 Result<ProxyServer> ProxyServer::parse(std::string_view text) {
   const Error malformed{Code::bad_request, "expected a URL such as http://USER:PASSWORD@HOST:PORT"};
@@ -85,8 +85,8 @@ Result<ProxyServer> ProxyServer::parse(std::string_view text) {
     const std::string_view user = text.substr(0, at);
     const Result<std::string> decoded = percent_decode(user);
     if (!decoded) return malformed;
-    const bool password = user.find(':') != std::string_view::npos;
-    proxy.authorization = "Basic " + base64_encode(*decoded + (password ? "" : ":"));
+    const bool has_password = user.find(':') != std::string_view::npos;
+    proxy.authorization = "Basic " + base64_encode(*decoded + (has_password ? "" : ":"));
     text.remove_prefix(at + 1);
   }
   Result<Url> url = Url::parse("http://" + std::string(text));
@@ -107,7 +107,7 @@ Result<std::optional<ProxyServer>> proxy_for(const Url& url) {
   const char* name = url.tls ? "HTTPS_PROXY" : "HTTP_PROXY";
   const std::string_view value = proxy_variable(name, url.tls ? "https_proxy" : "http_proxy");
   if (value.empty() || bypasses_proxy(url, proxy_variable("NO_PROXY", "no_proxy")) ||
-      bypasses_proxy(url, thread_exceptions)) {
+      bypasses_proxy(url, thread_proxy_exceptions)) {
     return std::optional<ProxyServer>();
   }
   Result<ProxyServer> proxy = ProxyServer::parse(value);

@@ -110,7 +110,7 @@ void ResponseReader::completed() {
 Result<void> ResponseReader::parse(IoResult read) {
   ParseStatus status = ParseStatus::failed;
   if (read.status == IoStatus::ok) {
-    received_bytes_ = true;
+    has_received_ = true;
     status = feed(std::string_view(pool_->scratch.input.data(), read.bytes));
   } else if (read.status == IoStatus::closed && stream_->closed_cleanly()) {
     status = parser_->finish();

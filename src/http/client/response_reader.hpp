@@ -55,7 +55,7 @@ class ResponseReader final : public RequestStream {
   Task<Result<void>> exchange(Outgoing out);
   // Sends only the header; the body will follow through write().
   Task<void> send_header(std::string header, bool chunked);
-  bool received_bytes() const noexcept { return received_bytes_; }  // any byte was received
+  bool has_received() const noexcept { return has_received_; }  // any byte was received
 
   int status() const noexcept override { return parser_->status(); }
   const Headers& headers() const noexcept override { return parser_->headers(); }
@@ -83,7 +83,7 @@ class ResponseReader final : public RequestStream {
   bool no_body_;
   bool chunked_ = false;  // the request's body
   bool sending_ = false;  // the request body is unfinished
-  bool received_bytes_ = false;
+  bool has_received_ = false;
   bool complete_ = false;
 };
 

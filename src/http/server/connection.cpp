@@ -163,27 +163,29 @@ Task<std::optional<std::string>> Connection::peek_server_name() {
   co_return std::nullopt;
 }
 
-Task<void> Connection::relay(TlsRouter* router, const ConnectionInfo* described, TlsAction action) {
+Task<void> Connection::relay(TlsRouter* router, const ConnectionInfo* connection_info,
+                             TlsAction action) {
   disarm();
   MemoryCharge buffers(memory);
   const std::size_t bytes_in_flight = 2 * core.scratch.input.size();  // one read in each direction
   buffers.set(bytes_in_flight, bytes_in_flight);
   StreamBytes bytes(stream, core.scratch);
-  const RawConnection raw{described, action, &bytes, [this] { memory.mark_authenticated(); }};
+  const RawConnection raw{connection_info, action, &bytes, [this] { memory.mark_authenticated(); }};
   co_await router->relay(&raw);
 }
 
-Task<bool> Connection::open_tls(std::shared_ptr<const TlsContext> tls, ConnectionInfo* described) {
+Task<bool> Connection::open_tls(std::shared_ptr<const TlsContext> tls,
+                                ConnectionInfo* connection_info) {
   arm(core.options.limits.handshake);
   TlsAction action = TlsAction::serve;
   auto* router = core.remote == nullptr ? dynamic_cast<TlsRouter*>(&core.handler) : nullptr;
-  if (router != nullptr && router->routes_port(described->local_port)) {
+  if (router != nullptr && router->routes_port(connection_info->local_port)) {
     std::optional<std::string> name = co_await peek_server_name();
     if (!name) co_return false;
-    described->server_name = std::move(*name);
-    action = router->route(*described);
+    connection_info->server_name = std::move(*name);
+    action = router->route(*connection_info);
   }
-  if (action == TlsAction::pass_through) co_await relay(router, described, action);
+  if (action == TlsAction::pass_through) co_await relay(router, connection_info, action);
   if (action == TlsAction::pass_through || action == TlsAction::reject) co_return false;
   SslPtr session = tls->server_session(core.env.clock->wall());
   if (action == TlsAction::serve_with_certificate) request_any_certificate(*session);
@@ -194,14 +196,14 @@ Task<bool> Connection::open_tls(std::shared_ptr<const TlsContext> tls, Connectio
   if (!handshake) {
     if (handshake.error().code == Code::bad_request) stream.send_plain(kPlainOnTls);
     log::debug("http", "TLS handshake failed",
-               {{"peer", described->peer_address}, {"error", handshake.error()}});
+               {{"peer", connection_info->peer_address}, {"error", handshake.error()}});
     co_return false;
   }
-  tls->describe(*stream.tls(), core.env.clock->wall(), *described);
-  if (action == TlsAction::terminate) co_await relay(router, described, action);
+  tls->describe(*stream.tls(), core.env.clock->wall(), *connection_info);
+  if (action == TlsAction::terminate) co_await relay(router, connection_info, action);
   if (action != TlsAction::serve_with_certificate) co_return action == TlsAction::serve;
-  described->unverified_chain_pem = client_chain_pem(*stream.tls());
-  co_return router->admits(*described);
+  connection_info->unverified_chain_pem = client_chain_pem(*stream.tls());
+  co_return router->admits(*connection_info);
 }
 
 Task<bool> Connection::open(Version* version) {

@@ -74,10 +74,10 @@ class Connection {
   Task<void> run(Version plaintext_version);
   Task<bool> open(Version* version);
   // Returns true if HTTP follows.
-  Task<bool> open_tls(std::shared_ptr<const TlsContext> tls, ConnectionInfo* described);
+  Task<bool> open_tls(std::shared_ptr<const TlsContext> tls, ConnectionInfo* connection_info);
   // Leaves the ClientHello in the socket. Returns nullopt if it does not arrive.
   Task<std::optional<std::string>> peek_server_name();
-  Task<void> relay(TlsRouter* router, const ConnectionInfo* described, TlsAction action);
+  Task<void> relay(TlsRouter* router, const ConnectionInfo* connection_info, TlsAction action);
   std::function<void()> eviction_callback();
   void evict();
 

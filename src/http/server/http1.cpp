@@ -32,7 +32,7 @@ void Http1::stop() {
 
 Task<void> Http1::serve() {
   // Tells a monitor that is still running that its exchange has ended.
-  const ScopeExit end([this] { ++exchange_; });
+  const ScopeExit end([this] { ++exchange_number_; });
   while (!core_.stopping) {
     const Next next = co_await next_request();
     if (next == Next::reject) co_await reject();
@@ -140,7 +140,7 @@ Task<Http1::Next> Http1::next_request() {
 // Not a coroutine itself: an idle watch should not hold a second request in its frame.
 Task<void> Http1::start_handler() {
   phase_ = Phase::handling;
-  ++exchange_;
+  ++exchange_number_;
   mode_ = ResponseMode::none;
   keep_alive_ = parser_->keep_alive();
   remaining_.reset();
@@ -180,7 +180,7 @@ Task<bool> Http1::exchange() {
   }
   mode_ = ResponseMode::none;
   upgraded_.reset();
-  ++exchange_;
+  ++exchange_number_;
   co_return keep_open;
 }
 
@@ -214,7 +214,7 @@ Task<bool> Http1::finish_stream() {
     co_return false;
   }
   // Wakes this exchange's monitor, so that it ends before the next one needs the socket.
-  ++exchange_;
+  ++exchange_number_;
   stream_.interrupt();
   Outgoing out;
   if (chunked_) out.head = kLastChunk;
@@ -274,7 +274,7 @@ Task<void> Http1::monitor(std::uint64_t exchange) {
   // The client may have left already. Asio cannot end a task properly that is cancelled in the turn
   // in which it began, and this one cancels itself.
   co_await yield();
-  while (exchange == exchange_ && input_.size() < kMaxPipelinedBytes) {
+  while (exchange == exchange_number_ && input_.size() < kMaxPipelinedBytes) {
     const IoResult read = stream_.read_now(core_.scratch.input);
     if (read.status == IoStatus::ok) {
       input_.append(core_.scratch.input.data(), read.bytes);

@@ -71,7 +71,7 @@ class Http1 final : public Protocol, public Exchange, public BodyReader {
   bool expired_ = false;  // a deadline passed
 
   // State of the current exchange.
-  std::uint64_t exchange_ = 0;  // sequence number
+  std::uint64_t exchange_number_ = 0;
   ResponseMode mode_ = ResponseMode::none;
   Method method_ = Method::get;
   int minor_version_ = 1;

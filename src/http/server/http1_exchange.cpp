@@ -118,7 +118,7 @@ Task<Result<void>> Http1::start(Response response) {
   // A handler that streams the request body detects a disconnect by reading.
   if (!body_follows_) {
     parser_.reset();
-    connection_.tasks.spawn("http monitor", monitor(exchange_));
+    connection_.tasks.spawn("http monitor", monitor(exchange_number_));
   }
   writing_ = true;
   const Result<void> sent = co_await send(std::move(out));
@@ -179,7 +179,7 @@ void Http1::body_received() {
     return;
   }
   parser_.reset();
-  connection_.tasks.spawn("http monitor", monitor(exchange_));
+  connection_.tasks.spawn("http monitor", monitor(exchange_number_));
 }
 
 Task<Result<ByteStream*>> Http1::upgrade(Headers headers) {

@@ -61,8 +61,8 @@ struct Http2::Callbacks {
     return frame->hd.type == NGHTTP2_HEADERS && frame->headers.cat == NGHTTP2_HCAT_REQUEST;
   }
 
-  static int pause_if_unauthenticated(void* self) {
-    return http2(self).unauthenticated_.empty() ? 0 : NGHTTP2_ERR_PAUSE;
+  static int pause_for_authentication(void* self) {
+    return http2(self).awaiting_authentication_.empty() ? 0 : NGHTTP2_ERR_PAUSE;
   }
 
   static int begin_headers(nghttp2_session* /*session*/, const nghttp2_frame* frame, void* self) {
@@ -77,7 +77,7 @@ struct Http2::Callbacks {
     if (x == nullptr || x->incoming() == nullptr || !is_request_header(frame)) return 0;
     x->incoming()->add_field({reinterpret_cast<const char*>(name), name_size},
                              {reinterpret_cast<const char*>(value), value_size});
-    return pause_if_unauthenticated(self);
+    return pause_for_authentication(self);
   }
 
   static int data(nghttp2_session* session, std::uint8_t /*flags*/, std::int32_t stream,
@@ -90,7 +90,7 @@ struct Http2::Callbacks {
     } else {
       nghttp2_session_consume(session, stream, size);
     }
-    return pause_if_unauthenticated(self);
+    return pause_for_authentication(self);
   }
 
   static int frame(nghttp2_session* session, const nghttp2_frame* frame, void* self) {
@@ -207,7 +207,7 @@ Task<void> Http2::receive(std::span<const char> bytes) {
     consumed = nghttp2_session_mem_recv(
         session_, reinterpret_cast<const std::uint8_t*>(bytes.data()), bytes.size());
     in_nghttp2_ = false;
-    const std::vector<Http2Exchange*> deferred = std::exchange(unauthenticated_, {});
+    const std::vector<Http2Exchange*> deferred = std::exchange(awaiting_authentication_, {});
     if (consumed < 0 || deferred.empty()) break;
     bytes = bytes.subspan(static_cast<std::size_t>(consumed));
     if (rest.empty()) {  // other connections reuse the input buffer meanwhile

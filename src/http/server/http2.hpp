@@ -38,7 +38,9 @@ class Http2 final : public Protocol {
   void watch_deadline(const Http2Exchange& exchange);
   // Pauses parsing at the next header field or piece of data, and calls exchange.authenticate().
   // Which memory limits apply to the rest of the input depends on its result.
-  void defer_until_authenticated(Http2Exchange& exchange) { unauthenticated_.push_back(&exchange); }
+  void defer_until_authenticated(Http2Exchange& exchange) {
+    awaiting_authentication_.push_back(&exchange);
+  }
   void handler_started() noexcept { ++handlers_; }
   void handler_returned();
   // An exchange's handler has returned and its stream is closed. Once for each.
@@ -72,7 +74,7 @@ class Http2 final : public Protocol {
   nghttp2_session* session_ = nullptr;
   std::map<std::int32_t, std::unique_ptr<Http2Exchange>> exchanges_;  // by stream
   std::vector<Http2Exchange*> ready_;  // requests ready for their handlers
-  std::vector<Http2Exchange*> unauthenticated_;
+  std::vector<Http2Exchange*> awaiting_authentication_;
   Outgoing unsent_;
   Signal progress_;
   std::size_t open_ = 0;        // exchanges that have not ended

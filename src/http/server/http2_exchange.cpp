@@ -15,7 +15,7 @@ ssize_t on_read_body(nghttp2_session* /*session*/, std::int32_t /*stream*/, std:
                      std::size_t size, std::uint32_t* flags, nghttp2_data_source* source,
                      void* /*http2*/) {
   auto& exchange = *static_cast<Http2Exchange*>(source->ptr);
-  const auto read = exchange.read_body({into, size});
+  const auto read = exchange.read_response_body({into, size});
   if (read.last && exchange.send_trailers()) *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
   if (read.last) *flags |= NGHTTP2_DATA_FLAG_EOF;
   if (read.bytes == 0 && !read.last) return NGHTTP2_ERR_DEFERRED;
@@ -299,7 +299,7 @@ Task<Result<void>> Http2Exchange::send_part() {
   co_return Result<void>{};
 }
 
-Http2Exchange::Read Http2Exchange::read_body(std::span<std::uint8_t> into) {
+Http2Exchange::Read Http2Exchange::read_response_body(std::span<std::uint8_t> into) {
   Read read;
   for (body_.front(); !body_.done() && read.bytes < into.size();) {
     const std::string_view piece = body_.front().substr(0, into.size() - read.bytes);

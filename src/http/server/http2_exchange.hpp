@@ -52,7 +52,7 @@ class Http2Exchange final : public Exchange, public BodyReader, public Http2Stre
     std::size_t bytes = 0;
     bool last = false;
   };
-  Read read_body(std::span<std::uint8_t> into);
+  Read read_response_body(std::span<std::uint8_t> into);
   bool send_trailers();  // after the body; false: there are none
 
   // The response is sent, and the request still arriving.

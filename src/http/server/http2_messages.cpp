@@ -50,10 +50,10 @@ void IncomingRequest::add_header(std::string_view name, std::string_view value) 
   // Clients may cut cookies into pieces that compress better (RFC 9113 section 8.2.3).
   const bool more_cookies = name == "cookie" && request_.headers.has(name);
   if (!more_cookies) return request_.headers.add(std::string(name), std::string(value));
-  std::string all(request_.headers.get(name));
-  all += "; ";
-  all += value;
-  request_.headers.set(name, std::move(all));
+  std::string cookies(request_.headers.get(name));
+  cookies += "; ";
+  cookies += value;
+  request_.headers.set(name, std::move(cookies));
 }
 
 void IncomingRequest::finish_header() {

@@ -6,7 +6,7 @@
 namespace skiff::http {
 namespace {
 
-constexpr std::uint32_t kClose = 255;
+constexpr std::uint32_t kCloseChannel = 255;
 
 class MessageChannels final : public Channels {
  public:
@@ -57,7 +57,7 @@ class MessageChannels final : public Channels {
     if (!bytes.empty()) {
       event.emplace();
       event->channel = *channel_;
-      if (subprotocol_.supports_close && channel_ == kClose) {
+      if (subprotocol_.supports_close && channel_ == kCloseChannel) {
         event->type = Event::Type::ended;
         event->channel = static_cast<unsigned char>(bytes.front());
       } else {

@@ -16,8 +16,8 @@ class SpdyChannels final : public SpdyClient {
 
   Task<Result<Event>> next() override {
     for (;;) {
-      if (ended_) {  // the frame that brought the last bytes also ended its stream
-        Event event{Event::Type::ended, *std::exchange(ended_, std::nullopt), {}, {}};
+      if (ended_stream_) {  // the frame that brought the last bytes also ended its stream
+        Event event{Event::Type::ended, *std::exchange(ended_stream_, std::nullopt), {}, {}};
         co_return event;
       }
       std::string_view rest = std::string_view(input_).substr(parsed_);
@@ -115,7 +115,7 @@ class SpdyChannels final : public SpdyClient {
       event->type = Event::Type::ended;
     }
     if (event) event->channel = frame.stream;
-    if (frame.last && event && event->type != Event::Type::ended) ended_ = frame.stream;
+    if (frame.last && event && event->type != Event::Type::ended) ended_stream_ = frame.stream;
     co_return event;
   }
 
@@ -127,7 +127,7 @@ class SpdyChannels final : public SpdyClient {
   std::size_t parsed_ = 0;  // offset into input_
   std::uint32_t last_stream_ = 0;
   std::uint32_t next_stream_ = 1;  // for open()
-  std::optional<std::uint32_t> ended_;
+  std::optional<std::uint32_t> ended_stream_;
 };
 
 }  // namespace

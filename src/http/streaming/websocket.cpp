@@ -203,11 +203,11 @@ class WebSocketBytes final : public ByteStream {
   }
 
   Task<Result<std::string>> read() override {
-    std::string bytes(size_, '\0');
+    std::string bytes(read_size_, '\0');
     const auto n = co_await read_some(bytes);
     if (!n) co_return n.error();
     // Use a small buffer for interactive input and a large one for bulk transfers.
-    size_ = *n == size_ ? std::min(kMaxSize, size_ * 4) : std::max(kMinSize, *n);
+    read_size_ = *n == read_size_ ? std::min(kMaxSize, read_size_ * 4) : std::max(kMinSize, *n);
     bytes.resize(*n);
     co_return bytes;
   }
@@ -221,7 +221,7 @@ class WebSocketBytes final : public ByteStream {
   static constexpr std::size_t kMinSize = 1024;
   static constexpr std::size_t kMaxSize = 32 * 1024;
   std::unique_ptr<WebSocket> socket_;
-  std::size_t size_ = kMinSize;
+  std::size_t read_size_ = kMinSize;
 };
 
 }  // namespace

@@ -110,13 +110,13 @@ CgroupLayout parse_cgroup_layout(std::string_view mountinfo, std::string_view se
     }
     const auto options = split_nonempty<std::string>(mount.super_options, ",");
     if (contains(options, "noprefix")) continue;  // cpuset with the file names of Linux 2.6
-    std::string tracking;
+    std::string named_option;
     for (const auto& option : options) {
       const bool wanted = contains(v1_used, option) || contains(v1_joined, option);
       if (wanted && !layout.has(option)) h.controllers.push_back(option);
-      if (option.starts_with("name=") && named.insert(option).second) tracking = option;
+      if (option.starts_with("name=") && named.insert(option).second) named_option = option;
     }
-    const std::string& key = h.controllers.empty() ? tracking : h.controllers.front();
+    const std::string& key = h.controllers.empty() ? named_option : h.controllers.front();
     if (key.empty()) continue;
     if (auto* path = find_cgroup_path(memberships, key))
       h.own_path = relative_to_mount(*path, mount.root);

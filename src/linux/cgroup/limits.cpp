@@ -158,14 +158,14 @@ Result<void> CgroupsImpl::set_huge_pages(const std::string& group, const CgroupL
     if (enable_in_ancestors(wanted, path(0, group))) dir = path(0, group);
   }
   if (!dir) return {};
-  for (const auto& [page, all] : sizes) {
+  for (const auto& [page, total_bytes] : sizes) {
     const unsigned shift = page >= 1 << 30 ? 30 : page >= 1 << 20 ? 20 : 10;
     const std::string file =
         *dir + "/hugetlb." + std::to_string(page >> shift) + "KMG"[shift / 10 - 1] + "B";
     const char* limit = layout_.unified() ? ".max" : ".limit_in_bytes";
-    const auto allowed = limits.huge_pages.find(page);
+    const auto page_limit = limits.huge_pages.find(page);
     const std::string bytes =
-        std::to_string(allowed != limits.huge_pages.end() ? allowed->second : 0);
+        std::to_string(page_limit != limits.huge_pages.end() ? page_limit->second : 0);
     SKIFF_CHECK(write(file + limit, bytes));
     // So that mmap fails, and not the first touch with SIGBUS. Since Linux 5.7.
     system_.write_file((file + ".rsvd" + limit).c_str(), bytes);

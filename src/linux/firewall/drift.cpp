@@ -181,16 +181,16 @@ Task<Check> RulesetWatcher::next(Duration period) {
     // All watchers poll at the same instants, so that they wake the process once.
     const Duration phase = env_.clock->now().time_since_epoch() % period;
     co_await env_.clock->sleep_for(period - phase);
-    const Result<std::uint32_t> now = generation();
-    if (!now) {
+    const Result<std::uint32_t> current = generation();
+    if (!current) {
       socket_.reset();
       if (std::exchange(logged, true)) continue;
-      log::warn("nftables", "failed to watch the ruleset", {{"error", now.error()}});
+      log::warn("nftables", "failed to watch the ruleset", {{"error", current.error()}});
       continue;
     }
-    const bool changed = std::exchange(seen_, *now) != *now;
-    if (checked_ != *now && env_.clock->now() >= next_contents_check_) {
-      checked_ = *now;
+    const bool changed = std::exchange(seen_, *current) != *current;
+    if (checked_ != *current && env_.clock->now() >= next_contents_check_) {
+      checked_ = *current;
       co_return Check::contents;
     }
     if (changed) co_return Check::existence;

@@ -19,7 +19,7 @@ struct Packet {
 };
 
 struct HostChain {
-  std::optional<std::uint32_t> hook;  // of a base chain
+  std::optional<std::uint32_t> hook;  // of a base chain of type filter
   bool drop_policy = false;
   std::vector<netlink::Bytes> rules;  // NFT_MSG_NEWRULE payloads
 };

@@ -110,7 +110,8 @@ bool is_iptables_chain(const HostTable& table, const std::string& chain) {
 }
 
 struct Probe {
-  const char* what;  // null: an administrator may block this on purpose, so it is not reported
+  const char*
+      destination_name;  // null: an administrator may block this on purpose, so it is not reported
   Packet packet;
   std::optional<Prefix> source = std::nullopt;  // what to allow, if not the pod CIDR
 };
@@ -184,7 +185,7 @@ bool is_ufw_table(const HostTable& table, bool v6) {
   return table.chains.contains(v6 ? "ufw6-user-input" : "ufw-user-input");
 }
 
-// Returns the commands that make `chain` accept pod traffic.
+// Returns the commands that make `chain` accept the traffic of `range`.
 std::vector<std::string> commands_for(const HostTable& table, const std::string& chain, Hook hook,
                                       const Prefix& range) {
   const std::string cidr = netlink::network_of(range).to_string();
@@ -234,23 +235,24 @@ std::string command_to_open(const HostTable& table, const std::string& chain, Po
 // What is blocked, by which chains, and the commands that allow it.
 class Blocked {
  public:
-  void add(std::string what, std::string chain, const std::vector<std::string>& commands) {
-    add_unique(what_, std::move(what));
+  void add(std::string destination_name, std::string chain,
+           const std::vector<std::string>& commands) {
+    add_unique(destinations_, std::move(destination_name));
     add_unique(chains_, std::move(chain));
     for (const std::string& command : commands) add_unique(commands_, command);
   }
 
   Report report(const char* senders, std::size_t rules) const {
-    if (what_.empty()) return {"", "", rules};
+    if (destinations_.empty()) return {"", "", rules};
     const auto is_firewalld = [](const std::string& c) { return c.starts_with("firewall-cmd"); };
     const bool reload = std::ranges::any_of(commands_, is_firewalld);
     return {fmt::format("the host firewall blocks traffic from {} to {} (chain {})", senders,
-                        join(what_, ", "), join(chains_, ", ")),
+                        join(destinations_, ", "), join(chains_, ", ")),
             join(commands_, " && ") + (reload ? " && firewall-cmd --reload" : ""), rules};
   }
 
  private:
-  std::vector<std::string> what_, chains_, commands_;
+  std::vector<std::string> destinations_, chains_, commands_;
 };
 
 void inspect_ports_in_chain(netlink::Socket& socket, const HostTable& table,
@@ -291,8 +293,8 @@ class Inspection {
   void add_chain(const HostTable& table, const std::string& name, const Prefix& cidr) {
     const HostChain& chain = table.chains.at(name);
     std::vector<Probe> probes = probes_for(traffic_, cidr);
-    if (!tunnels_) tunnels_ = tunnel_probes();
-    for (const Probe& probe : *tunnels_) {
+    if (!tunnel_probes_) tunnel_probes_ = tunnel_probes();
+    for (const Probe& probe : *tunnel_probes_) {
       if (probe.packet.source.v6 == cidr.address.v6) probes.push_back(probe);
     }
     std::optional<Result<void>> allowed;
@@ -310,8 +312,8 @@ class Inspection {
         if (*allowed) continue;
         log::debug("network", "failed to add iptables rules", {{"error", allowed->error()}});
       }
-      if (probe.what == nullptr) continue;
-      blocked_.add(probe.what, table.name + "/" + name,
+      if (probe.destination_name == nullptr) continue;
+      blocked_.add(probe.destination_name, table.name + "/" + name,
                    commands_for(table, name, hook, probe.source.value_or(cidr)));
     }
   }
@@ -320,7 +322,7 @@ class Inspection {
   const PodTraffic& traffic_;
   bool configure_;
   Blocked blocked_;
-  std::optional<std::vector<Probe>> tunnels_;  // read when first needed
+  std::optional<std::vector<Probe>> tunnel_probes_;  // read when first needed
   std::size_t rules_ = 0;
 };
 

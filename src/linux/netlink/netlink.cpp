@@ -295,10 +295,10 @@ Result<void> write_sysctl(const std::string& name, std::string_view value) {
   const std::string path = "/proc/sys/" + name;
   const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
   if (fd < 0) return errno_error(errno, "failed to read " + path);
-  std::array<char, 256> now{};
-  const ssize_t n = ::read(fd, now.data(), now.size());
+  std::array<char, 256> current{};
+  const ssize_t n = ::read(fd, current.data(), current.size());
   ::close(fd);
-  std::string_view text(now.data(), n > 0 ? static_cast<std::size_t>(n) : 0);
+  std::string_view text(current.data(), n > 0 ? static_cast<std::size_t>(n) : 0);
   while (!text.empty() && (text.back() == '\n' || text.back() == ' ')) text.remove_suffix(1);
   if (text == value) return {};
   const int out = ::open(path.c_str(), O_WRONLY | O_CLOEXEC);

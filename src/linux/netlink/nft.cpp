@@ -16,7 +16,7 @@ namespace {
 using netlink::Writer;
 
 // A message's nested attribute holds at most 64 KiB; this leaves room for one more element.
-constexpr std::size_t kElementBytes = 60U << 10U;
+constexpr std::size_t kMaxElementListBytes = 60U << 10U;
 
 constexpr std::uint16_t message_type(std::uint16_t kind) {
   return static_cast<std::uint16_t>(NFNL_SUBSYS_NFTABLES << 8U | kind);
@@ -125,7 +125,7 @@ void write_element(Writer& w, const Element& element, bool with_data) {
 
 }  // namespace
 
-void append_part(Bytes& to, const netlink::IpAddress& address) {
+void append_address(Bytes& to, const netlink::IpAddress& address) {
   const auto v = address.view();
   to.insert(to.end(), v.begin(), v.end());
 }
@@ -261,8 +261,8 @@ void Batch::elements(std::uint16_t type, std::uint16_t flags, std::string_view s
     writer_.attribute(NFTA_SET_ELEM_LIST_SET, set);
     const auto list = writer_.begin_nest(NFTA_SET_ELEM_LIST_ELEMENTS);
     // Both ends of a range go into the same message.
-    while (!elements.empty() &&
-           (writer_.bytes().size() - list < kElementBytes || elements.front().interval_end)) {
+    while (!elements.empty() && (writer_.bytes().size() - list < kMaxElementListBytes ||
+                                 elements.front().interval_end)) {
       write_element(writer_, elements.front(), type == NFT_MSG_NEWSETELEM);
       elements = elements.subspan(1);
     }
@@ -359,13 +359,14 @@ Result<void> commit(netlink::Socket& socket, Batch batch, std::size_t* bytes) {
 
 Result<void> commit_in_parts(netlink::Socket& socket, Batch batch, std::size_t* bytes) {
   constexpr std::size_t kPartBytes = 128U << 10U;
-  constexpr std::size_t kDelimiter = sizeof(nlmsghdr) + sizeof(nfgenmsg);  // batch begin or end
+  constexpr std::size_t kDelimiterBytes =
+      sizeof(nlmsghdr) + sizeof(nfgenmsg);  // batch begin or end
   const Bytes datagram = batch.finish();
   if (bytes != nullptr) *bytes = datagram.size();
   const auto reply = socket.exchange(datagram, netlink::Until::sent);
   if (reply || datagram.size() <= kPartBytes) return batch_result(datagram, reply);
-  const ByteView begin = ByteView(datagram).first(kDelimiter);
-  const ByteView end = ByteView(datagram).last(kDelimiter);
+  const ByteView begin = ByteView(datagram).first(kDelimiterBytes);
+  const ByteView end = ByteView(datagram).last(kDelimiterBytes);
   for (ByteView rest(begin.end(), end.begin()); !rest.empty();) {
     Bytes part(begin.begin(), begin.end());
     while (!rest.empty() && part.size() < kPartBytes) {

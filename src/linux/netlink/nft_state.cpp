@@ -107,18 +107,18 @@ Changes RulesetState::take_changes() {
   Changes changes;
   take_sets(changes);
   for (auto& [name, before] : chains_before_) {
-    const auto now = chains_.find(name);
-    if (now == chains_.end()) {
+    const auto current = chains_.find(name);
+    if (current == chains_.end()) {
       if (before) changes.dropped_chains.push_back(name);
-    } else if (!same_rules(before, now->second.rules)) {
-      changes.chains.push_back({name, before == nullptr, now->second.rules});
+    } else if (!same_rules(before, current->second.rules)) {
+      changes.chains.push_back({name, before == nullptr, current->second.rules});
     }
   }
   for (const auto& [slot, before] : slots_before_) {
-    const auto now = effective(slot);
-    if (before == now) continue;
+    const auto current = effective(slot);
+    if (before == current) continue;
     if (before) changes.removed[slot.set].push_back(element(slot, *before));
-    if (now) changes.added[slot.set].push_back(element(slot, *now));
+    if (current) changes.added[slot.set].push_back(element(slot, *current));
   }
   chains_before_.clear();
   slots_before_.clear();

@@ -42,7 +42,7 @@ namespace {
 
 netlink::Bytes target_bytes(const Target& t) {
   netlink::Bytes b;
-  nft::append_part(b, t.address);
+  nft::append_address(b, t.address);
   nft::append_port(b, t.port);
   return b;
 }
@@ -57,7 +57,7 @@ class ItemsWriter {
   }
   Slot slot(std::string set, const Target& frontend) const {
     Slot slot{std::move(set), {}};
-    nft::append_part(slot.key, frontend.address);
+    nft::append_address(slot.key, frontend.address);
     nft::append_protocol(slot.key, static_cast<std::uint8_t>(port_.protocol));
     nft::append_port(slot.key, frontend.port);
     return slot;
@@ -96,7 +96,7 @@ class ItemsWriter {
       if (port_.affinity_seconds == 0) continue;
       Slot sticky{"sticky", word(pool.id)};
       nft::append_port(sticky.key, pool.targets[i].port);
-      nft::append_part(sticky.key, pool.targets[i].address);
+      nft::append_address(sticky.key, pool.targets[i].address);
       items_.elements[{"sticky-endpoints", slot.key}] = {sticky.key, std::nullopt};
       items_.elements[std::move(sticky)] = {};
     }
@@ -107,8 +107,8 @@ class ItemsWriter {
   // A pod that reaches itself must not see its own address as the client's.
   void add_hairpin(const IpAddress& pod) {
     Slot self{"hairpin", {}};
-    nft::append_part(self.key, pod);
-    nft::append_part(self.key, pod);
+    nft::append_address(self.key, pod);
+    nft::append_address(self.key, pod);
     add_to_set(std::move(self));
   }
 
@@ -174,7 +174,7 @@ Items items_of(const ServicePort& port, const Backends& backends, const Pool& cl
                const Pool& local, const std::vector<Target>& on_this_node, Pickers& pickers) {
   ItemsWriter w(port, pickers);
   Slot ip{"cluster-ips", {}};
-  nft::append_part(ip.key, port.cluster_ip);
+  nft::append_address(ip.key, port.cluster_ip);
   w.add_to_set(std::move(ip));
   // A cluster IP that is its own endpoint is assigned to every node (DNS).
   const Target itself{port.cluster_ip, port.port};

@@ -77,13 +77,13 @@ std::vector<Record> without_superseded(std::vector<Record> all) {
 // --- The log.
 
 InnerLog::InnerLog(Env env, std::unique_ptr<store::Log> log, Options options,
-                   ThrottledLog& throttled_log, std::function<void()> written)
+                   ThrottledLog& throttled_log, std::function<void()> on_written)
     : env_(env),
       log_(std::move(log)),
       options_(options),
       throttled_log_(throttled_log),
-      written_(std::move(written)),
-      flushed_at_(env.clock->now()),
+      on_written_(std::move(on_written)),
+      buffering_since_(env.clock->now()),
       released_(env.executor),
       mutex_(env.executor),
       tasks_(env.executor) {}
@@ -98,14 +98,14 @@ InnerLog::Handle InnerLog::use() {
 }
 
 void InnerLog::add(std::span<const Record> records) {
-  if (buffer_.empty()) flushed_at_ = env_.clock->now();
+  if (buffer_.empty()) buffering_since_ = env_.clock->now();
   for (const Record& record : records) buffer_.add(record);
 }
 
 bool InnerLog::due() const {
   if (buffer_.empty()) return false;
   if (!failure_.empty()) return true;  // only a successful write shows that the failure has ended
-  return buffer_.bytes() > options_.bytes || env_.clock->now() - flushed_at_ >= options_.age;
+  return buffer_.bytes() > options_.bytes || env_.clock->now() - buffering_since_ >= options_.age;
 }
 
 bool InnerLog::full() const { return buffer_.bytes() > kMaxBufferedBatches * options_.bytes; }
@@ -125,7 +125,7 @@ Task<void> InnerLog::write(WaiterPtr waiter) {
   }
   InnerBuffer::Taken taken = buffer_.take();
   auto records = std::make_shared<const std::vector<Record>>(without_superseded(taken.records));
-  flushed_at_ = env_.clock->now();
+  buffering_since_ = env_.clock->now();
   const auto outcome = co_await log_->append(std::move(records));
   if (outcome) {
     failure_.clear();
@@ -137,7 +137,7 @@ Task<void> InnerLog::write(WaiterPtr waiter) {
     }
     failure_ = outcome.error().message;
   }
-  written_();
+  on_written_();
   waiter->finish(outcome);
 }
 

@@ -37,7 +37,7 @@ class InnerBuffer {
 };
 
 // Keeps only the newest version of each volatile key, which then supersedes what the first dropped
-// version did.
+// version did. Clears `is_volatile` in the result.
 std::vector<store::Record> without_superseded(std::vector<store::Record> records);
 
 class InnerLog {
@@ -46,9 +46,9 @@ class InnerLog {
     std::size_t bytes = 0;  // buffered bytes at which a flush is due
     Duration age{};         // the same for the age of the oldest record
   };
-  // `written` is called after each write, which may have changed due() and full().
+  // `on_written` is called after each write, which may have changed due() and full().
   InnerLog(Env env, std::unique_ptr<store::Log> log, Options options, ThrottledLog& throttled_log,
-           std::function<void()> written);
+           std::function<void()> on_written);
 
   // Keeps reopen() from destroying the log while it is held.
   struct Release {
@@ -83,9 +83,9 @@ class InnerLog {
   std::unique_ptr<store::Log> log_;
   Options options_;
   ThrottledLog& throttled_log_;
-  std::function<void()> written_;
+  std::function<void()> on_written_;
   InnerBuffer buffer_;
-  TimePoint flushed_at_;
+  TimePoint buffering_since_;
   std::string failure_;
   std::size_t handles_ = 0;
   Signal released_;

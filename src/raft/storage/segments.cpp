@@ -21,8 +21,8 @@ namespace {
 // size, sequence number of its file, checksum, bytes, zeros to a multiple of 8.
 constexpr std::string_view kMagic = "skiffrft";
 constexpr std::uint32_t kFormat = 2;
-constexpr std::size_t kFileHeader = 40;
-constexpr std::size_t kRecordHeader = 24;
+constexpr std::size_t kFileHeaderBytes = 40;
+constexpr std::size_t kRecordHeaderBytes = 24;
 constexpr std::string_view kPrefix = "entries-";
 
 std::size_t padded(std::size_t n) { return (n + 7) & ~std::size_t{7}; }
@@ -45,7 +45,7 @@ std::string encode_header(const FileHeader& header) {
 
 // Empty: damaged, or of a format that this skiff does not know.
 std::optional<FileHeader> decode_header(std::string_view file) {
-  if (file.size() < kFileHeader || !file.starts_with(kMagic)) return std::nullopt;
+  if (file.size() < kFileHeaderBytes || !file.starts_with(kMagic)) return std::nullopt;
   FileHeader out;
   out.format = static_cast<std::uint32_t>(get_fixed(file.data() + 8, 4));
   out.seq = get_fixed(file.data() + 16, 8);
@@ -55,32 +55,32 @@ std::optional<FileHeader> decode_header(std::string_view file) {
   return out;
 }
 
-std::string record(std::uint64_t seq, std::string_view payload) {
+std::string encode_record(std::uint64_t seq, std::string_view payload) {
   std::string out;
-  out.reserve(kRecordHeader + padded(payload.size()));
+  out.reserve(kRecordHeaderBytes + padded(payload.size()));
   put_fixed64(out, payload.size());
   put_fixed64(out, seq);
   put_fixed64(out, store::checksum(payload, seq ^ payload.size()));
   out.append(payload);
-  out.resize(kRecordHeader + padded(payload.size()), '\0');
+  out.resize(kRecordHeaderBytes + padded(payload.size()), '\0');
   return out;
 }
 
 // The record at `at`, if there is a whole one of this file.
 std::optional<std::string_view> record_at(std::string_view file, std::size_t at,
                                           const FileHeader& header) {
-  if (at + kRecordHeader > file.size()) return std::nullopt;
+  if (at + kRecordHeaderBytes > file.size()) return std::nullopt;
   const std::uint64_t size = get_fixed(file.data() + at, 8);
-  if (size == 0 || size > file.size() - at - kRecordHeader) return std::nullopt;
+  if (size == 0 || size > file.size() - at - kRecordHeaderBytes) return std::nullopt;
   if (get_fixed(file.data() + at + 8, 8) != header.seq) return std::nullopt;
-  const std::string_view payload = file.substr(at + kRecordHeader, size);
+  const std::string_view payload = file.substr(at + kRecordHeaderBytes, size);
   const std::uint64_t sum = store::checksum(payload, header.seq ^ size);
   if (get_fixed(file.data() + at + 16, 8) != sum) return std::nullopt;
   return payload;
 }
 
 bool any_record_after(std::string_view file, std::size_t at, const FileHeader& header) {
-  for (at = padded(at + 1); at + kRecordHeader <= file.size(); at += 8) {
+  for (at = padded(at + 1); at + kRecordHeaderBytes <= file.size(); at += 8) {
     if (record_at(file, at, header)) return true;
   }
   return false;
@@ -180,7 +180,7 @@ Result<bool> Segments::read_segment(Segment& segment, bool newest, std::size_t e
     }
     // After a crash, a newly recycled file may still have its old contents.
     const bool unused = file.find_first_not_of('\0') == file.npos ||
-                        (file.size() >= kFileHeader && file.starts_with(kMagic) &&
+                        (file.size() >= kFileHeaderBytes && file.starts_with(kMagic) &&
                          get_fixed(file.data() + 16, 8) < segment.seq);
     if (newest && unused) return false;
     if (file.size() >= 16 && file.starts_with(kMagic) && get_fixed(file.data() + 8, 4) == 1) {
@@ -188,7 +188,7 @@ Result<bool> Segments::read_segment(Segment& segment, bool newest, std::size_t e
     }
     return bad;
   }
-  std::size_t at = kFileHeader;
+  std::size_t at = kFileHeaderBytes;
   while (expected_end == 0 || at < expected_end) {
     const auto payload = record_at(file, at, *header);
     if (!payload) break;
@@ -198,11 +198,11 @@ Result<bool> Segments::read_segment(Segment& segment, bool newest, std::size_t e
           std::max<Index>(segment.last_index, batch.first + batch.entries.size() - 1);
     }
     if (!apply_batch(loaded, std::move(batch))) return bad;
-    at += kRecordHeader + padded(payload->size());
+    at += kRecordHeaderBytes + padded(payload->size());
   }
   if (expected_end != 0 ? at != expected_end : any_record_after(file, at, *header)) return bad;
   // The first record is incomplete, so nothing in this segment was acknowledged.
-  if (newest && at == kFileHeader) return false;
+  if (newest && at == kFileHeaderBytes) return false;
   segment.end = at;
   return true;
 }
@@ -214,7 +214,7 @@ Result<Entries::Loaded> Segments::load() {
   std::vector<std::size_t> ends(segments_.size() + 1, 0);
   for (std::size_t i = 0; i < segments_.size(); ++i) {
     SKIFF_TRY(const auto file, read_file(path(segments_[i].seq)));
-    if (file.size() >= kFileHeader && get_fixed(file.data() + 16, 8) == segments_[i].seq) {
+    if (file.size() >= kFileHeaderBytes && get_fixed(file.data() + 16, 8) == segments_[i].seq) {
       ends[i] = get_fixed(file.data() + 24, 8);
     }
   }
@@ -245,18 +245,18 @@ Result<Entries::Loaded> Segments::load() {
 
 Result<void> Segments::write(const Entries::Batch& batch) {
   const std::string payload = encode_batch(batch);
-  const std::size_t size = kRecordHeader + padded(payload.size());
+  const std::size_t size = kRecordHeaderBytes + padded(payload.size());
   const bool full = segments_.empty() || segments_.back().end + size > capacity_;
   if (full || sync_failed_) SKIFF_CHECK(begin_segment(size));
   Segment& segment = segments_.back();
-  SKIFF_CHECK(put(record(segment.seq, payload), segment.end));
+  SKIFF_CHECK(write_and_sync(encode_record(segment.seq, payload), segment.end));
   segment.end += size;
   record_written(batch);
   drop_old();
   return {};
 }
 
-Result<void> Segments::put(std::string_view bytes, std::size_t at) {
+Result<void> Segments::write_and_sync(std::string_view bytes, std::size_t at) {
   const std::string name = path(segments_.back().seq);
   for (std::size_t done = 0; done < bytes.size();) {
     const ssize_t n = ::pwrite(file_.get(), bytes.data() + done, bytes.size() - done,
@@ -317,7 +317,7 @@ Result<void> Segments::begin_segment(std::size_t min_bytes) {
   first.retain_from = retain_from_;
   first.committed = committed_;
   const std::string payload = encode_batch(first);
-  const std::size_t used = kFileHeader + kRecordHeader + padded(payload.size());
+  const std::size_t used = kFileHeaderBytes + kRecordHeaderBytes + padded(payload.size());
   const std::size_t old_capacity = capacity_;
   SKIFF_TRY(const int fd, spare_file(std::max(options_.segment_bytes, padded(used + min_bytes))));
   const std::uint64_t seq = segments_.empty() ? 1 : segments_.back().seq + 1;
@@ -337,7 +337,8 @@ Result<void> Segments::begin_segment(std::size_t min_bytes) {
   segments_.push_back(segment);
   file_.reset(fd);
   sync_failed_ = false;
-  Result<void> outcome = put(encode_header({kFormat, seq, previous_end}) + record(seq, payload), 0);
+  Result<void> outcome =
+      write_and_sync(encode_header({kFormat, seq, previous_end}) + encode_record(seq, payload), 0);
   if (outcome) outcome = sync_directory();
   if (outcome) return {};
   ::unlink(path(seq).c_str());
@@ -352,10 +353,10 @@ Result<void> Segments::sync_directory() {
   if (options_.durability != store::Durability::full) return {};
   const int fd = ::open(options_.directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (fd < 0) return disk_error(errno, options_.directory);
-  const int failed = ::fsync(fd) != 0 ? errno : 0;
+  const int error_number = ::fsync(fd) != 0 ? errno : 0;
   ::close(fd);
   meter_.synced();
-  if (failed != 0) return disk_error(failed, options_.directory);
+  if (error_number != 0) return disk_error(error_number, options_.directory);
   return {};
 }
 

@@ -49,7 +49,7 @@ class Segments {
                             Entries::Loaded& loaded);
   Result<void> begin_segment(std::size_t min_bytes);
   Result<int> spare_file(std::size_t bytes);
-  Result<void> put(std::string_view bytes, std::size_t at);
+  Result<void> write_and_sync(std::string_view bytes, std::size_t at);
   Result<void> sync_directory();
   void record_written(const Entries::Batch& batch);
   void drop_old();

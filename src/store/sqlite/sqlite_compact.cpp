@@ -110,7 +110,7 @@ int SqliteFile::trim(Metadata& metadata, WallTime now, bool& more) {
   const auto bound = static_cast<std::int64_t>(options_->history_bytes);
   if (bound != 0 && metadata.history_bytes > bound) trimming_ = true;
   std::int64_t last = 0;
-  std::int64_t seen = 0;
+  std::int64_t dropped = 0;
   int code = SQLITE_ROW;
   oldest_block_time_.reset();
   trim_blocks_.bind(1, kTrimBlocks);
@@ -126,12 +126,12 @@ int SqliteFile::trim(Metadata& metadata, WallTime now, bool& more) {
     last = position;
     metadata.compacted = std::max(metadata.compacted, position / 2);
     metadata.history_bytes -= trim_blocks_.integer(2);
-    ++seen;
+    ++dropped;
   }
   trim_blocks_.reset();
   if (code != SQLITE_ROW && code != SQLITE_DONE) return code;
-  if (seen < kTrimBlocks && !oldest_block_time_) trimming_ = false;  // nothing is left
-  more = more || seen == kTrimBlocks;
+  if (dropped < kTrimBlocks && !oldest_block_time_) trimming_ = false;  // nothing is left
+  more = more || dropped == kTrimBlocks;
   return last == 0 ? SQLITE_OK : trim_.bind(1, last).run();
 }
 
@@ -179,17 +179,17 @@ Result<SqliteFile::RemainingWork> SqliteFile::compact_step(WallTime now) {
   const auto done = transaction([&] {
     std::size_t n = 0;
     for (; n < tail.size() && block.bytes() < kStepBytes; ++n) {
-      const int failed = archive_superseded(tail[n], metadata.compacted, now, block);
-      if (failed != SQLITE_OK) return failed;
+      const int status = archive_superseded(tail[n], metadata.compacted, now, block);
+      if (status != SQLITE_OK) return status;
       metadata.archived_revision = tail[n].revision;
     }
     if (!tail_supersedes_) metadata.archived_revision = last_revision_;
     more = n < tail.size() || n == static_cast<std::size_t>(limit);
     if (!block.empty()) {
-      if (const int failed = insert_block(block); failed != SQLITE_OK) return failed;
+      if (const int status = insert_block(block); status != SQLITE_OK) return status;
       metadata.history_bytes += static_cast<std::int64_t>(block.bytes());
     }
-    if (const int failed = trim(metadata, now, more); failed != SQLITE_OK) return failed;
+    if (const int status = trim(metadata, now, more); status != SQLITE_OK) return status;
     const bool same = metadata.compacted == metadata_.compacted &&
                       metadata.archived_revision == metadata_.archived_revision;
     return same ? SQLITE_OK : write_metadata(metadata);

@@ -47,7 +47,7 @@ Result<void> SqliteFile::load_digest() {
   return code == SQLITE_DONE ? Result<void>() : error(code, "read");
 }
 
-void SqliteFile::count_row(const RowLinks& row, std::size_t bytes) {
+void SqliteFile::add_to_digest(const RowLinks& row, std::size_t bytes) {
   digest_.current.add(row);
   digest_.uncovered += 1 + bytes / static_cast<std::size_t>(kPageSize);
   if (row.revision <= digest_.stored.until) digest_.due = true;
@@ -67,12 +67,12 @@ int SqliteFile::delete_row(Revision revision) {
 // The last step of every transaction.
 int SqliteFile::write_digest() {
   if (!digest_.due && digest_.uncovered < kDigestInterval) return SQLITE_OK;
-  const RowDigest& now = digest_.current;
+  const RowDigest& current = digest_.current;
   const std::string sql =
       fmt::format("{}INSERT OR REPLACE INTO digest VALUES(1, {}, {}, {}, {})",
-                  digest_.has_table ? "" : kDigestSchema, now.until, now.rows,
-                  static_cast<std::int64_t>(now.hash), digest_.archived_revision);
-  digest_.stored = now;
+                  digest_.has_table ? "" : kDigestSchema, current.until, current.rows,
+                  static_cast<std::int64_t>(current.hash), digest_.archived_revision);
+  digest_.stored = current;
   digest_.uncovered = 0;
   digest_.due = false;
   digest_.has_table = true;

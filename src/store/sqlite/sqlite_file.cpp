@@ -110,7 +110,7 @@ int SqliteFile::insert(const Record& record, Revision previous) {
   insert_.bind(9, row.time).bind_text(10, row.author);
   const std::size_t bytes =
       row.key.size() + row.attributes.size() + row.value.size() + row.author.size();
-  count_row({row.revision, row.previous, row.flags}, bytes);
+  add_to_digest({row.revision, row.previous, row.flags}, bytes);
   tail_rows_ += 1;
   if (previous != 0 || record.erase) tail_supersedes_ = true;
   tail_bytes_ += bytes;

@@ -128,7 +128,7 @@ class SqliteFile final : private Connection {
   Result<void> check_durable_revision(Revision newest);
 
   Result<void> load_digest();
-  void count_row(const RowLinks& row, std::size_t bytes);
+  void add_to_digest(const RowLinks& row, std::size_t bytes);
   int delete_row(Revision revision);
   int write_digest();
 

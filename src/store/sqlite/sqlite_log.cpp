@@ -396,7 +396,7 @@ class SqliteLog final : public Log {
   std::unique_ptr<SqliteFile> file_;
   std::unique_ptr<SqliteReader> reader_;  // reader thread only
   metrics::Gauge* size_ = nullptr;
-  WallTime now_{};  // time of the last append
+  WallTime now_{};  // time of the last append(), replace() or compact()
   bool step_posted_ = false;
   int compact_calls_ = 0;  // compact() calls in progress
   bool checkpointing_ = false;

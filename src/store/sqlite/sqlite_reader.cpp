@@ -96,9 +96,9 @@ Result<bool> SqliteReader::search(Search& search) {
 Result<bool> SqliteReader::search_records(Search& search) {
   if (search.records_cursor == 0 && !search.state) search.records_cursor = search.after;
   records_.bind(1, search.records_cursor).bind(2, search.until).bind(3, kSearchRows);
-  std::int64_t seen = 0;
+  std::int64_t scanned = 0;
   int code = SQLITE_ROW;
-  for (; (code = records_.step()) == SQLITE_ROW; ++seen) {
+  for (; (code = records_.step()) == SQLITE_ROW; ++scanned) {
     search.records_cursor = records_.integer(0);
     const std::string_view key = records_.bytes(2);
     if (!search.range.contains(key)) continue;
@@ -112,7 +112,7 @@ Result<bool> SqliteReader::search_records(Search& search) {
   }
   records_.reset();
   if (code != SQLITE_DONE) return error(code, "read");
-  if (seen < kSearchRows) {
+  if (scanned < kSearchRows) {
     search.records_done = true;
     search.position = 2 * (search.state ? search.until : search.after);
   }
@@ -137,9 +137,9 @@ Result<SqliteReader::Block> SqliteReader::next_block(std::int64_t position) {
   if (code == SQLITE_ROW) {
     block.position = blocks_.integer(0);
     block.directory = blocks_.bytes(2);
-    const auto location = static_cast<std::uint64_t>(block.position);
+    const auto seed = static_cast<std::uint64_t>(block.position);
     const auto sum = static_cast<std::uint64_t>(blocks_.integer(1));
-    if (sum != checksum(block.directory, location)) {
+    if (sum != checksum(block.directory, seed)) {
       return damaged("the directory of a block does not match its checksum");
     }
   } else if (code != SQLITE_DONE) {
@@ -150,15 +150,15 @@ Result<SqliteReader::Block> SqliteReader::next_block(std::int64_t position) {
 
 // Scans all later blocks. The cost depends on their directories, not on their values.
 Result<bool> SqliteReader::search_history(Search& search) {
-  std::int64_t seen = 0;
+  std::int64_t scanned = 0;
   Result<Block> block = next_block(search.position);
   for (; block && block->position != 0; block = next_block(search.position)) {
     BlockDirectory directory(block->directory);
-    for (; directory.next(); ++seen) add_if_matching(search, directory.entry(), block->position);
+    for (; directory.next(); ++scanned) add_if_matching(search, directory.entry(), block->position);
     if (directory.damaged()) block = damaged("the directory of a block cannot be read");
     if (!block) break;
     search.position = block->position;
-    if (seen >= kSearchRows) break;
+    if (scanned >= kSearchRows) break;
   }
   blocks_.reset();
   if (!block) return block.error();
@@ -206,7 +206,7 @@ std::vector<SqliteReader::FetchRequest> SqliteReader::take(Search& search, std::
   return requests;
 }
 
-Result<void> SqliteReader::fetch_live(FetchRequest& request) {
+Result<void> SqliteReader::fetch_from_records(FetchRequest& request) {
   const int code = by_revision_.bind(1, request.location.revision).step();
   Result<void> outcome;
   if (code == SQLITE_ROW) {
@@ -224,10 +224,12 @@ Result<void> SqliteReader::fetch_live(FetchRequest& request) {
 }
 
 // Finds rows that moved from `records` to `history` during the search.
-Result<void> SqliteReader::find_archived(std::int64_t position, std::vector<FetchRequest>& all) {
+Result<void> SqliteReader::find_archived(std::int64_t position,
+                                         std::vector<FetchRequest>& requests) {
   std::map<Revision, Search::RowLocation*> missing;
-  for (FetchRequest& w : all) {
-    if (w.location.block == 0 && !w.record) missing[w.location.revision] = &w.location;
+  for (FetchRequest& request : requests) {
+    if (request.location.block == 0 && !request.record)
+      missing[request.location.revision] = &request.location;
   }
   while (!missing.empty()) {
     const auto block = next_block(position);
@@ -247,13 +249,13 @@ Result<void> SqliteReader::find_archived(std::int64_t position, std::vector<Fetc
   return {};
 }
 
-Result<void> SqliteReader::fetch_blocks(std::vector<FetchRequest>& all) {
+Result<void> SqliteReader::fetch_blocks(std::vector<FetchRequest>& requests) {
   std::vector<FetchRequest*> archived;
-  for (FetchRequest& w : all) {
-    if (w.location.block != 0) archived.push_back(&w);
+  for (FetchRequest& request : requests) {
+    if (request.location.block != 0) archived.push_back(&request);
   }
-  const auto by_location = [](const FetchRequest* w) {
-    return std::pair(w->location.block, w->location.offset);
+  const auto by_location = [](const FetchRequest* request) {
+    return std::pair(request->location.block, request->location.offset);
   };
   std::sort(archived.begin(), archived.end(), [&](const FetchRequest* a, const FetchRequest* b) {
     return by_location(a) < by_location(b);
@@ -261,17 +263,18 @@ Result<void> SqliteReader::fetch_blocks(std::vector<FetchRequest>& all) {
   std::int64_t block = 0;
   int code = SQLITE_DONE;
   Result<void> outcome;
-  for (FetchRequest* w : archived) {
-    if (w->location.block != block) {
+  for (FetchRequest* request : archived) {
+    if (request->location.block != block) {
       rows_.reset();
-      block = w->location.block;
+      block = request->location.block;
       code = rows_.bind(1, block).step();
       if (code != SQLITE_ROW && code != SQLITE_DONE) outcome = error(code, "read");
     }
     if (!outcome) break;
     if (code == SQLITE_DONE) continue;  // trimmed meanwhile, which the log notices
     RawRecord raw;
-    const BlockEntry entry{w->key, w->location.revision, 0, w->location.offset, w->location.size};
+    const BlockEntry entry{request->key, request->location.revision, 0, request->location.offset,
+                           request->location.size};
     auto record = read_block_row(rows_.bytes(0), entry, raw)
                       ? decode(raw)
                       : Result<Record>(damaged("a block of superseded versions cannot be read"));
@@ -279,7 +282,7 @@ Result<void> SqliteReader::fetch_blocks(std::vector<FetchRequest>& all) {
       outcome = record.error();
       break;
     }
-    w->record = std::move(*record);
+    request->record = std::move(*record);
   }
   rows_.reset();
   return outcome;
@@ -303,15 +306,15 @@ Result<std::vector<Record>> SqliteReader::superseded_by(std::span<const Record> 
 
 Result<std::vector<Record>> SqliteReader::fetch_all(std::vector<FetchRequest> requests,
                                                     std::int64_t position) {
-  for (FetchRequest& w : requests) {
-    if (w.location.block == 0) SKIFF_CHECK(fetch_live(w));
+  for (FetchRequest& request : requests) {
+    if (request.location.block == 0) SKIFF_CHECK(fetch_from_records(request));
   }
   SKIFF_CHECK(find_archived(position, requests));
   SKIFF_CHECK(fetch_blocks(requests));
   std::vector<Record> records;
-  for (FetchRequest& w : requests) {
+  for (FetchRequest& request : requests) {
     // A missing record was either compacted, which the log detects, or volatile and overwritten.
-    if (w.record) records.push_back(std::move(*w.record));
+    if (request.record) records.push_back(std::move(*request.record));
   }
   return records;
 }

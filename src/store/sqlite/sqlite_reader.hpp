@@ -76,9 +76,9 @@ class SqliteReader final : private Connection {
   // Reads each version from its location. Those archived since the search are in blocks after
   // `position`.
   Result<std::vector<Record>> fetch_all(std::vector<FetchRequest> requests, std::int64_t position);
-  Result<void> fetch_live(FetchRequest& request);
-  Result<void> find_archived(std::int64_t position, std::vector<FetchRequest>& all);
-  Result<void> fetch_blocks(std::vector<FetchRequest>& all);
+  Result<void> fetch_from_records(FetchRequest& request);
+  Result<void> find_archived(std::int64_t position, std::vector<FetchRequest>& requests);
+  Result<void> fetch_blocks(std::vector<FetchRequest>& requests);
   // Returns the first block after `position`, or one with position 0 if there is none. Its
   // directory is valid until the next call.
   struct Block {

@@ -208,11 +208,11 @@ TEST_CASE("a key prefix belongs to one cluster") {
   Server& c = fixture.add(theirs);
   Server& d = fixture.add(newer);
   auto body = [&]() -> Task<void> {
-    const auto none = co_await read_cluster(fixture.loop.env, ours);
+    const auto none = co_await read_cluster_id(fixture.loop.env, ours);
     CHECK(none.value().empty());
     co_await fixture.begin(&a);
     co_await fixture.begin(&b);
-    const auto first = co_await read_cluster(fixture.loop.env, theirs);
+    const auto first = co_await read_cluster_id(fixture.loop.env, theirs);
     CHECK(first.value() == "aaaa");
     const store::Revision before = fixture.etcd.revision();
     const auto refused = co_await c.begin();

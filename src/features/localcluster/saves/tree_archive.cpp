@@ -79,10 +79,11 @@ Result<void> write_entry(archive* a, const sys::TreeEntry& entry, int fd) {
   archive_entry_set_gid(h, entry.gid);
   archive_entry_set_mtime(h, entry.modified.tv_sec, entry.modified.tv_nsec);
   archive_entry_set_rdev(h, entry.device);
-  const off_t size = entry.same_as.empty() ? entry.size : 0;
+  const off_t size = entry.hard_link_target.empty() ? entry.size : 0;
   archive_entry_set_size(h, size);
   if (S_ISLNK(entry.mode)) archive_entry_copy_symlink(h, entry.link_target.c_str());
-  if (!entry.same_as.empty()) archive_entry_copy_hardlink(h, entry.same_as.c_str());
+  if (!entry.hard_link_target.empty())
+    archive_entry_copy_hardlink(h, entry.hard_link_target.c_str());
   for (const auto& [key, value] : entry.xattrs) {
     archive_entry_xattr_add_entry(h, key.c_str(), value.data(), value.size());
   }
@@ -115,8 +116,8 @@ Result<sys::TreeEntry> entry_of(archive_entry* h) {
   const auto text = [](const char* value) { return std::string(value == nullptr ? "" : value); };
   sys::TreeEntry entry;
   entry.path = text(archive_entry_pathname(h));
-  entry.same_as = text(archive_entry_hardlink(h));
-  entry.mode = entry.same_as.empty() ? archive_entry_mode(h) : S_IFREG;
+  entry.hard_link_target = text(archive_entry_hardlink(h));
+  entry.mode = entry.hard_link_target.empty() ? archive_entry_mode(h) : S_IFREG;
   if (S_ISDIR(entry.mode) && entry.path.ends_with('/')) entry.path.pop_back();
   const auto is_id = [](la_int64_t id) { return id >= 0 && id < UINT32_MAX; };
   if (!is_id(archive_entry_uid(h)) || !is_id(archive_entry_gid(h)) || (entry.mode & S_IFMT) == 0) {

@@ -69,7 +69,7 @@ TEST_CASE("many elements are spread over messages of at most 64 KiB") {
   std::vector<Element> elements;
   for (std::uint32_t i = 0; i < 5000; ++i) {
     Element e;
-    append_part(e.key, netlink::IpAddress::v4(i));
+    append_address(e.key, netlink::IpAddress::v4(i));
     append_protocol(e.key, 6);
     append_port(e.key, static_cast<std::uint16_t>(i));
     e.verdict = Verdict{Verdict::Type::go, "chain-" + std::to_string(i)};
@@ -91,7 +91,7 @@ TEST_CASE("many elements are spread over messages of at most 64 KiB") {
 
 TEST_CASE("keys are laid out as registers hold them") {
   Bytes key;
-  append_part(key, *netlink::IpAddress::parse("10.43.0.1"));
+  append_address(key, *netlink::IpAddress::parse("10.43.0.1"));
   append_protocol(key, 17);
   append_port(key, 53);
   CHECK(key == Bytes{10, 43, 0, 1, 17, 0, 0, 0, 0, 53, 0, 0});
