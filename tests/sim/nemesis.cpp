@@ -6,7 +6,7 @@ namespace skiff::sim {
 namespace {
 
 constexpr std::size_t kFaults = static_cast<std::size_t>(Fault::last);
-constexpr std::string_view kNames[kFaults] = {
+constexpr std::string_view kFaultNames[kFaults] = {
     "crash",      "crash-all",  "restart", "pause",    "partition",  "one-way",      "slow-link",
     "loss",       "duplicate",  "reorder", "damage",   "disk-error", "disk-full",    "disk-slow",
     "clock-rate", "clock-jump", "compact", "transfer", "member",     "lose-database"};
@@ -17,7 +17,7 @@ bool needs_cluster(Fault fault) {
 
 }  // namespace
 
-std::string_view name_of(Fault fault) { return kNames[static_cast<std::size_t>(fault)]; }
+std::string_view name_of(Fault fault) { return kFaultNames[static_cast<std::size_t>(fault)]; }
 
 Nemesis::Nemesis(ClientContext& context, std::vector<std::unique_ptr<Node>>& nodes,
                  std::vector<int> clients, bool shared, std::uint32_t disabled_faults)

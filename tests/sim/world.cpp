@@ -9,7 +9,7 @@ namespace {
 constexpr std::size_t kMaxHandlersPerInstant = 3'000'000;
 constexpr std::size_t kMaxViolations = 20;
 
-constexpr std::string_view kNames[kCounts] = {
+constexpr std::string_view kCountNames[kCounts] = {
     "writes",     "refusals",    "unknown",     "reads",        "stale reads", "events",
     "watches",    "expired",     "messages",    "lost",         "duplicated",  "reordered",
     "partitions", "kills",       "pauses",      "clock faults", "disk errors", "disk full",
@@ -18,7 +18,7 @@ constexpr std::string_view kNames[kCounts] = {
 
 }  // namespace
 
-std::string_view name_of(Count count) { return kNames[static_cast<std::size_t>(count)]; }
+std::string_view name_of(Count count) { return kCountNames[static_cast<std::size_t>(count)]; }
 
 bool is_fault(Count count) {
   return (count >= Count::lost && count <= Count::lost_writes) || count == Count::memberships;

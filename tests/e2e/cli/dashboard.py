@@ -281,7 +281,7 @@ def browser_link_is_for_its_user(cluster):
     def log_in(key, uid):
         os.seteuid(uid)
         try:
-            return page.ask("/page/session", "POST", json.dumps({"key": key}))[0]
+            return page.request("/page/session", "POST", json.dumps({"key": key}))[0]
         finally:
             os.seteuid(0)
 
@@ -302,11 +302,11 @@ def browser_link_is_for_its_user(cluster):
 
 
 def undo_finds_later_crds(cluster, page):
-    token = json.loads(page.ask("/page/session", "POST", json.dumps({"key": page.key}))[2])["token"]
+    token = json.loads(page.request("/page/session", "POST", json.dumps({"key": page.key}))[2])["token"]
 
     def undo(created):
         body = {"namespace": "later", "revision": int(created["metadata"]["resourceVersion"]), "dryRun": True}
-        status, _, text = page.ask("/page/undo", "POST", json.dumps(body), Authorization="Bearer " + token)
+        status, _, text = page.request("/page/undo", "POST", json.dumps(body), Authorization="Bearer " + token)
         check(status == 200, text)
         return json.loads(text)["text"]
 

@@ -6,7 +6,7 @@
 namespace skiff::raft::samples_test {
 namespace {
 
-using test::check_sample;
+using skiff::test::check_sample;
 
 std::string sample_records() {
   auto item = std::make_shared<store::Item>();
