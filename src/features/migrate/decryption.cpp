@@ -6,7 +6,9 @@
 
 #include <memory>
 #include <optional>
+#include <tuple>
 
+#include "skiff/api/views/config.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::migrate {
@@ -84,18 +86,19 @@ std::optional<std::string> decrypt_secretbox(std::string_view secret, std::strin
 }  // namespace
 
 Result<Decryption> Decryption::from_configuration(const api::Value& configuration) {
-  constexpr std::pair<const char*, Cipher> kProviders[] = {
-      {"aescbc", Cipher::aescbc}, {"aesgcm", Cipher::aesgcm}, {"secretbox", Cipher::secretbox}};
-  if (configuration["kind"].as_string() != "EncryptionConfiguration") {
-    return invalid("not an EncryptionConfiguration");
-  }
+  const api::configv1::EncryptionConfiguration view(configuration);
+  if (view.kind() != "EncryptionConfiguration") return invalid("not an EncryptionConfiguration");
   Decryption out;
-  for (const api::Value& resources : configuration["resources"].items()) {
-    for (const api::Value& provider : resources["providers"].items()) {
-      for (const auto& [name, cipher] : kProviders) {
-        for (const api::Value& key : provider[name]["keys"].items()) {
-          const std::string& key_name = key["name"].as_string();
-          Result<std::string> secret = base64_decode(key["secret"].as_string());
+  for (const auto resources : view.resources()) {
+    for (const auto provider : resources.providers()) {
+      const std::tuple<const char*, Cipher, api::configv1::CipherConfiguration> ciphers[] = {
+          {"aescbc", Cipher::aescbc, provider.aescbc()},
+          {"aesgcm", Cipher::aesgcm, provider.aesgcm()},
+          {"secretbox", Cipher::secretbox, provider.secretbox()}};
+      for (const auto& [name, cipher, settings] : ciphers) {
+        for (const auto key : settings.keys()) {
+          const std::string& key_name = key.name();
+          Result<std::string> secret = base64_decode(key.secret());
           if (!secret) return annotate(secret.error(), "key " + key_name);
           std::string prefix = std::string(kEncryptedPrefix) + name + ":v1:" + key_name + ":";
           out.keys_.push_back({cipher, std::move(prefix), std::move(*secret)});
