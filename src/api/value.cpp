@@ -12,7 +12,7 @@
 namespace skiff::api {
 namespace {
 
-// Below this many levels documents are released by plain recursion.
+// Up to this depth, documents are released by plain recursion.
 constexpr unsigned kReleaseDepth = 200;
 
 // The heap memory of one value without that of its children, for the StepLimit. Nearly every

@@ -20,7 +20,7 @@ namespace {
 
 // Limit on alias expansion per stream, in values and 32-byte string chunks. It stops a billion
 // laughs attack at about 25 MB.
-constexpr std::size_t kMaxExpansion = 250'000;
+constexpr std::size_t kMaxAliasExpansion = 250'000;
 // libyaml visits every open flow collection for each token, so events are charged for their depth.
 constexpr std::size_t kFreeNesting = 24;
 constexpr std::size_t kMaxNestingCost = 16'000'000;
@@ -248,7 +248,7 @@ Result<void> Reader::alias(const yaml_event_t& event) {
   if (found == anchors_.end()) return error(event, "unknown anchor '" + name + "' referenced");
   if (!found->second) return error(event, "anchor '" + name + "' value contains itself");
   expansion_ += expansion_cost(*found->second);
-  if (expansion_ > kMaxExpansion) return error(event, "document contains excessive aliasing");
+  if (expansion_ > kMaxAliasExpansion) return error(event, "document contains excessive aliasing");
   Value v = *found->second;
   if (frames_.size() + v.depth() > limits_.max_depth) {
     return error(event, "exceeded max depth of " + std::to_string(limits_.max_depth));
@@ -276,7 +276,7 @@ Result<void> Reader::alias(const yaml_event_t& event) {
 Result<void> Reader::define_anchor(const yaml_event_t& event, const std::string& anchor,
                                    const Value& v) {
   expansion_ += expansion_cost(v);
-  if (expansion_ > kMaxExpansion) return error(event, "document contains excessive aliasing");
+  if (expansion_ > kMaxAliasExpansion) return error(event, "document contains excessive aliasing");
   anchors_[anchor] = v;
   return {};
 }

@@ -121,22 +121,23 @@ void validate_http_get(FieldErrors& errors, const Path& path, corev1::HTTPGetAct
 template <class Handler>
 void validate_handler(FieldErrors& errors, const Path& path, Handler handler) {
   std::size_t count = 0;
-  const auto is_first = [&](std::string_view field) {
+  // Returns true for the first handler, and reports each further one.
+  const auto count_handler = [&](std::string_view field) {
     if (++count > 1)
       errors.forbidden(child(path, field), "may not specify more than 1 handler type");
     return count == 1;
   };
-  if (handler.has_exec() && is_first("exec") && handler.exec().command().empty())
+  if (handler.has_exec() && count_handler("exec") && handler.exec().command().empty())
     errors.required(child(path, "exec.command"));
-  if (handler.has_http_get() && is_first("httpGet"))
+  if (handler.has_http_get() && count_handler("httpGet"))
     validate_http_get(errors, child(path, "httpGet"), handler.http_get());
-  if (handler.has_tcp_socket() && is_first("tcpSocket"))
+  if (handler.has_tcp_socket() && count_handler("tcpSocket"))
     check_port_number_or_name(errors, child(path, "tcpSocket.port"), handler.tcp_socket().port());
   if constexpr (std::same_as<Handler, corev1::Probe>) {
-    if (handler.has_grpc() && is_first("grpc"))
+    if (handler.has_grpc() && count_handler("grpc"))
       check_port_number(errors, child(path, "grpc.port"), handler.grpc().port());
   } else {
-    if (handler.has_sleep()) is_first("sleep");
+    if (handler.has_sleep()) count_handler("sleep");
   }
   if (count == 0) errors.required(path, "must specify a handler type");
 }

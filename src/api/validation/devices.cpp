@@ -9,7 +9,8 @@
 namespace skiff::api::devices {
 namespace {
 
-constexpr std::size_t kMaxRequests = 32;  // also limits constraints, configs, selectors and devices
+// Of requests, constraints, configs, selectors and devices.
+constexpr std::size_t kMaxClaimListItems = 32;
 constexpr std::size_t kMaxSubrequests = 8;
 constexpr std::size_t kMaxTolerations = 16;
 constexpr std::size_t kMaxReservedFor = 256;
@@ -22,7 +23,7 @@ constexpr const char* kRequestRef =
 
 void check_selectors(FieldErrors& errors, const Path& path,
                      ListView<resourcev1::DeviceSelector> selectors) {
-  if (!check_max_items(errors, path, selectors, kMaxRequests)) return;
+  if (!check_max_items(errors, path, selectors, kMaxClaimListItems)) return;
   for (const auto& [selector_path, selector] : elements(path, selectors)) {
     const Path here = child(selector_path, "cel");
     if (!selector.has_cel()) {
@@ -112,7 +113,7 @@ std::set<std::string> request_names(resourcev1::DeviceClaim devices) {
 
 void check_request_refs(FieldErrors& errors, const Path& path, ListView<std::string> refs,
                         const std::set<std::string>& known) {
-  validate_set(errors, path, refs, kMaxRequests, std::identity(),
+  validate_set(errors, path, refs, kMaxClaimListItems, std::identity(),
                [&](const Path& here, const std::string& ref) {
                  if (!known.contains(ref)) errors.invalid(here, ref, kRequestRef);
                });
@@ -129,7 +130,7 @@ void check_constraint(FieldErrors& errors, const Path& path,
   const Path here = child(path, is_match ? "matchAttribute" : "distinctAttribute");
   const std::string& name =
       is_match ? constraint.match_attribute() : constraint.distinct_attribute();
-  check_qualified_name(errors, here, name);
+  check_attribute_name(errors, here, name);
   if (name.find('/') == std::string::npos) {
     errors.invalid(here, name,
                    "a fully qualified name must be a domain and a name separated by a slash");
@@ -168,15 +169,15 @@ void check_configs(FieldErrors& errors, const Path& path, ListView<Config> confi
 void check_claim_spec(FieldErrors& errors, const Path& path, resourcev1::ResourceClaimSpec spec) {
   const resourcev1::DeviceClaim devices = spec.devices();
   const std::set<std::string> known = request_names(devices);
-  validate_set(errors, child(path, "devices.requests"), devices.requests(), kMaxRequests,
+  validate_set(errors, child(path, "devices.requests"), devices.requests(), kMaxClaimListItems,
                &resourcev1::DeviceRequest::name,
                [&](const Path& here, auto request) { check_request(errors, here, request); });
   const Path constraints = child(path, "devices.constraints");
-  if (check_max_items(errors, constraints, devices.constraints(), kMaxRequests)) {
+  if (check_max_items(errors, constraints, devices.constraints(), kMaxClaimListItems)) {
     for (const auto& [here, constraint] : elements(constraints, devices.constraints()))
       check_constraint(errors, here, constraint, known);
   }
-  check_configs(errors, child(path, "devices.config"), devices.config(), kMaxRequests, known);
+  check_configs(errors, child(path, "devices.config"), devices.config(), kMaxClaimListItems, known);
 }
 
 void check_resource_claim(const Subject& s) {
@@ -202,7 +203,7 @@ void check_allocation(FieldErrors& errors, resourcev1::ResourceClaim claim) {
   const std::set<std::string> known = request_names(claim.spec().devices());
   const resourcev1::DeviceAllocationResult devices = allocation.devices();
   const Path results = "status.allocation.devices.results";
-  if (!check_max_items(errors, results, devices.results(), kMaxRequests)) return;
+  if (!check_max_items(errors, results, devices.results(), kMaxClaimListItems)) return;
   for (const auto& [here, result] : elements(results, devices.results())) {
     if (!known.contains(result.request()))
       errors.invalid(child(here, "request"), result.request(), kRequestRef);
@@ -212,8 +213,8 @@ void check_allocation(FieldErrors& errors, resourcev1::ResourceClaim claim) {
     check_binding_conditions(errors, here, result.binding_conditions(),
                              result.binding_failure_conditions());
   }
-  check_configs(errors, "status.allocation.devices.config", devices.config(), 2 * kMaxRequests,
-                known);
+  check_configs(errors, "status.allocation.devices.config", devices.config(),
+                2 * kMaxClaimListItems, known);
   if (allocation.has_node_selector()) {
     validate_node_selector(errors, "status.allocation.nodeSelector", allocation.node_selector());
   }
@@ -268,7 +269,7 @@ void check_device_class(const Subject& s) {
   if (!s.old || resourcev1::DeviceClass(*s.old).spec().selectors() != spec.selectors()) {
     check_selectors(s.errors, "spec.selectors", spec.selectors());
   }
-  if (check_max_items(s.errors, "spec.config", spec.config(), kMaxRequests)) {
+  if (check_max_items(s.errors, "spec.config", spec.config(), kMaxClaimListItems)) {
     for (const auto& [here, config] : elements("spec.config", spec.config()))
       check_opaque(s.errors, here, config.opaque());
   }
@@ -368,7 +369,7 @@ void check_pool_name(FieldErrors& errors, const Path& path, std::string_view nam
   }
 }
 
-void check_qualified_name(FieldErrors& errors, const Path& path, std::string_view name) {
+void check_attribute_name(FieldErrors& errors, const Path& path, std::string_view name) {
   constexpr std::size_t kMaxLength = 32;
   const auto slash = name.find('/');
   if (slash != std::string_view::npos) {
@@ -410,8 +411,9 @@ void check_binding_conditions(FieldErrors& errors, const Path& path,
                      "bindingFailureConditions must not overlap with bindingConditions");
     }
   };
-  validate_set(errors, conditions_path, conditions, kMaxConditions, std::identity(), check_type);
-  validate_set(errors, failures_path, failure_conditions, kMaxConditions, std::identity(),
+  validate_set(errors, conditions_path, conditions, kMaxBindingConditions, std::identity(),
+               check_type);
+  validate_set(errors, failures_path, failure_conditions, kMaxBindingConditions, std::identity(),
                check_failure_type);
   if (conditions.empty() && !failure_conditions.empty()) {
     errors.invalid(conditions_path, conditions.json(),

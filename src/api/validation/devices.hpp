@@ -11,7 +11,7 @@
 
 namespace skiff::api::devices {
 
-inline constexpr std::size_t kMaxConditions = 4;  // binding conditions per device
+inline constexpr std::size_t kMaxBindingConditions = 4;  // binding conditions per device
 
 // Checks the list's length, calls `each(path, item)` for its elements, and rejects duplicates by
 // `key_of`.
@@ -30,7 +30,7 @@ void validate_set(FieldErrors& errors, const Path& path, ListView<T> list, std::
 void check_driver(FieldErrors& errors, const Path& path, std::string_view name);
 void check_pool_name(FieldErrors& errors, const Path& path, std::string_view name);
 // Validates an attribute or capacity name: "cores", "gpu.example.com/cores".
-void check_qualified_name(FieldErrors& errors, const Path& path, std::string_view name);
+void check_attribute_name(FieldErrors& errors, const Path& path, std::string_view name);
 // `path` is that of the device or allocation result that has both lists.
 void check_binding_conditions(FieldErrors& errors, const Path& path,
                               ListView<std::string> conditions,

@@ -41,7 +41,7 @@ void check_new_event(FieldErrors& errors, eventsv1::Event event) {
       errors.invalid(Path(m.name), m.value, "needs to be unset");
 }
 
-// Only the series of an existing Event may change.
+// Only the metadata and series of an existing Event may change.
 void check_event(const Subject& s) {
   const eventsv1::Event event(s.doc), old(s.before());
   if (event.has_series() && event.series().json() != old.series().json()) {

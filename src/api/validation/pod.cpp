@@ -251,8 +251,8 @@ bool check_no_new_gates(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpe
 }
 
 // The node selector and node affinity of a pod with scheduling gates may be tightened (KEP-3838).
-void allow_gated_changes(Editor<corev1::PodSpec> restored, corev1::PodSpec now,
-                         corev1::PodSpec before) {
+void restore_gated_changes(Editor<corev1::PodSpec> restored, corev1::PodSpec now,
+                           corev1::PodSpec before) {
   if (before.scheduling_gates().empty()) return;
   bool keeps_labels = true;
   for (const auto [label, value] : before.node_selector())
@@ -309,7 +309,7 @@ void check_pod_update(FieldErrors& errors, corev1::PodSpec now, corev1::PodSpec 
       if_set(before.has_active_deadline_seconds(), before.active_deadline_seconds()));
   spec.set_tolerations(if_set(before.tolerations()));
   if (gates_ok) spec.set_scheduling_gates(if_set(before.scheduling_gates()));
-  allow_gated_changes(spec, now, before);
+  restore_gated_changes(spec, now, before);
   if (before.termination_grace_period_seconds() < 0 && now.termination_grace_period_seconds() == 1)
     spec.set_termination_grace_period_seconds(before.termination_grace_period_seconds());
   if (*restored != before)

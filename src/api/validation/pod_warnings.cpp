@@ -10,7 +10,7 @@
 namespace skiff::api {
 namespace {
 
-using Deprecation = std::pair<std::string_view, std::string_view>;  // a name and its notice
+using Deprecation = std::pair<std::string_view, std::string_view>;  // a name and a detail
 
 constexpr Deprecation kDeprecatedNodeLabels[] = {
     {"beta.kubernetes.io/arch", R"(deprecated since v1.14; use "kubernetes.io/arch" instead)"},
@@ -24,6 +24,7 @@ constexpr Deprecation kDeprecatedNodeLabels[] = {
     {"node-role.kubernetes.io/master", R"(use "node-role.kubernetes.io/control-plane" instead)"},
 };
 
+// The field that replaces each annotation.
 constexpr Deprecation kRemovedAnnotations[] = {
     {"scheduler.alpha.kubernetes.io/critical-pod", "priorityClassName"},
     {"security.alpha.kubernetes.io/sysctls", "sysctls"},
@@ -190,11 +191,11 @@ class PortWarnings {
         std::pair(path, port));
     if (added) return;
     const auto& [other_path, other] = first->second;
-    const bool same_port = port.host_port() == other.host_port();
-    if (same_port && port.host_ip() == other.host_ip())
+    const bool same_host_port = port.host_port() == other.host_port();
+    if (same_host_port && port.host_ip() == other.host_ip())
       errors_.warn(path + ": duplicate port definition with " + other_path);
     else if (port.host_port() == 0 || other.host_port() == 0 ||
-             (same_port && port.host_ip().empty() != other.host_ip().empty()))
+             (same_host_port && port.host_ip().empty() != other.host_ip().empty()))
       errors_.warn(path + ": overlapping port definition with " + other_path);
   }
 

@@ -20,7 +20,7 @@ constexpr std::size_t kMaxCounterConsumptions = 2;  // counter sets that one dev
 constexpr std::size_t kMaxValidValues = 10;
 
 // semver.org 2.0.0
-constexpr const char* kVersion =
+constexpr const char* kSemverPattern =
     R"(^(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*))"
     R"((-(0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-]*)(\.(0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-]*))*)?)"
     R"((\+[0-9a-zA-Z-]+(\.[0-9a-zA-Z-]+)*)?$)";
@@ -39,7 +39,7 @@ void check_attribute(FieldErrors& errors, const Path& path, resourcev1::DeviceAt
     errors.too_long(child(path, "string"), kMaxValueLength);
   if (attribute.version().size() > kMaxValueLength)
     errors.too_long(child(path, "version"), kMaxValueLength);
-  static const re2::RE2 pattern(kVersion);
+  static const re2::RE2 pattern(kSemverPattern);
   if (attribute.has_version() && !re2::RE2::PartialMatch(attribute.version(), pattern)) {
     errors.invalid(child(path, "version"), attribute.version(),
                    "must be a string compatible with semver.org spec 2.0.0");
@@ -209,11 +209,11 @@ void check_device(FieldErrors& errors, const Path& path, resourcev1::Device devi
                        std::to_string(kMaxEntries));
   }
   for (const auto [name, attribute] : device.attributes()) {
-    check_qualified_name(errors, child(path, "attributes"), name);
+    check_attribute_name(errors, child(path, "attributes"), name);
     check_attribute(errors, key(child(path, "attributes"), name), attribute);
   }
   for (const auto [name, capacity] : device.capacity()) {
-    check_qualified_name(errors, child(path, "capacity"), name);
+    check_attribute_name(errors, child(path, "capacity"), name);
     check_capacity(errors, key(child(path, "capacity"), name), capacity,
                    device.allow_multiple_allocations());
   }

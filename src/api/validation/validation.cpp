@@ -90,7 +90,7 @@ class SchemaValidator {
   void object(const Type& type, const Value& v, const Value* old, const PathFrame* parent) {
     if (parent && type.name == kLabelSelector) {
       const metav1::LabelSelector selector(v);
-      limit_items(type, "matchExpressions", &selector.match_expressions().json(), old, parent);
+      check_item_limit(type, "matchExpressions", &selector.match_expressions().json(), old, parent);
       return validate_label_selector(errors_, parent->text(), selector);
     }
     if (type.name == kObjectMeta) return;  // validated separately
@@ -100,7 +100,7 @@ class SchemaValidator {
       if (in_stateful_set_ && (f.name == "hostname" || f.name == "subdomain")) continue;
       const Value* now = v.find(f.name);
       if (f.unchecked || (!now && !f.required && !old)) continue;
-      limit_items(type, f.name, now, old, parent);
+      check_item_limit(type, f.name, now, old, parent);
       field(f, now, old ? old->find(f.name) : nullptr, old != nullptr, parent);
     }
   }
@@ -134,8 +134,8 @@ class SchemaValidator {
 
  private:
   // `old`: the previous version of the object that has the field.
-  void limit_items(const Type& type, std::string_view name, const Value* list, const Value* old,
-                   const PathFrame* parent) {
+  void check_item_limit(const Type& type, std::string_view name, const Value* list,
+                        const Value* old, const PathFrame* parent) {
     if (!list || list->size() <= kMaxCostlyItems || !has_costly_items(type, name)) return;
     if (old && list->size() <= (*old)[name].size()) return;
     errors_.too_many(PathFrame{parent, name, 0, false}.text(), list->size(), kMaxCostlyItems);
@@ -230,7 +230,7 @@ bool writes_status(std::string_view subresource) {
   return subresource == "status" || subresource == "approval";
 }
 
-// Validates the object, except for fields written through a subresource.
+// Validates the status for a write to it, and otherwise the fields that the object itself accepts.
 void validate_against_schema(const Subject& s) {
   SchemaValidator validator(s.errors);
   const bool has_status_subresource = s.resource.subresource("status") != nullptr;
@@ -243,7 +243,7 @@ void validate_against_schema(const Subject& s) {
   }
 }
 
-void validate_replicas(const Subject& s, const std::vector<std::string>& members) {
+void validate_scale_replicas(const Subject& s, const std::vector<std::string>& members) {
   const Value* count = &s.doc;
   Path path;
   for (const std::string& name : members) {
@@ -260,8 +260,8 @@ void validate_custom(const Subject& s) {
   const Value& schema = *s.resource.type->schema;
   custom::validate(schema, s.doc, s.old, s.errors);
   custom::validate_list_types(schema, s.doc, s.old, s.errors);
-  validate_replicas(s, s.resource.custom->spec_replicas);
-  validate_replicas(s, s.resource.custom->status_replicas);
+  validate_scale_replicas(s, s.resource.custom->spec_replicas);
+  validate_scale_replicas(s, s.resource.custom->status_replicas);
   // CEL rules assume that fields are present, of the right type and within their size limits.
   const bool well_formed =
       !s.errors.full() && std::ranges::all_of(s.errors.causes(), [](const Cause& c) {

@@ -223,7 +223,7 @@ struct Subject {
 struct KindRule {
   std::string_view type;  // OpenAPI definition name
   void (*check)(const Subject&);
-  bool for_status = false;  // runs for the status subresource, else for the object itself
+  bool for_status = false;  // runs for the status and approval subresources, else for the rest
 };
 std::span<const KindRule> pod_rules();
 std::span<const KindRule> pod_status_rules();

@@ -1,4 +1,4 @@
-// Validates the volume sources that pods and PersistentVolumes have in common.
+// Validates the storage-backed volume sources of pods and PersistentVolumes.
 #include "formats/openapi.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/validation.hpp"
