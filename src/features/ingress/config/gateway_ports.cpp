@@ -113,9 +113,9 @@ bool PortAssigner::take_own_port(PlannedGateway& gateway, std::uint16_t port, st
 // while clients still connect to it.
 void PortAssigner::allocate_own_port(PlannedGateway& gateway, std::uint16_t port) {
   if (own_by_namespace_[gateway.object.ns()] >= kMaxOwnPortsPerNamespace) return;
-  const std::size_t start = std::hash<std::string>()(gateway.object.uid()) % kOwnPorts;
-  for (std::size_t i = 0; i < kOwnPorts && own_.size() < kOwnPorts; ++i) {
-    const auto own = static_cast<std::uint16_t>(kFirstOwnPort + (start + i) % kOwnPorts);
+  const std::size_t start = std::hash<std::string>()(gateway.object.uid()) % kOwnPortCount;
+  for (std::size_t i = 0; i < kOwnPortCount && own_.size() < kOwnPortCount; ++i) {
+    const auto own = static_cast<std::uint16_t>(kFirstOwnPort + (start + i) % kOwnPortCount);
     if (take_own_port(gateway, port, own)) return;
   }
 }

@@ -1,5 +1,5 @@
-// Translates Ingresses into routes, including the annotations that decide which route a request
-// takes. The proxy applies the others (policy/).
+// Translates Ingresses into routes, including the annotations that can be expressed as route
+// fields. The proxy applies the others (policy/).
 #include <algorithm>
 
 #include "config/namespace_budget.hpp"

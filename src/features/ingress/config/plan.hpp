@@ -21,8 +21,8 @@ struct WebPorts {
 struct PoolSource {
   enum class Kind : std::uint8_t { service, host };
 
-  NamespacedName service;
-  std::string port;  // a number or a name of the Service's ports
+  NamespacedName service;  // for Kind::host, the namespace and the host
+  std::string port;        // a number or a name of the Service's ports
   Kind kind = Kind::service;
 
   std::string name() const {

@@ -115,9 +115,9 @@ struct Route {
 
 // The ports of the nodes to which the Services of Gateways lead (gateway_ports.hpp). They are below
 // the default ranges of node ports and ephemeral ports.
-inline constexpr std::uint16_t kFirstOwnPort = 28000, kOwnPorts = 2000;
+inline constexpr std::uint16_t kFirstOwnPort = 28000, kOwnPortCount = 2000;
 constexpr bool is_own_port(std::uint16_t port) {
-  return port >= kFirstOwnPort && port < kFirstOwnPort + kOwnPorts;
+  return port >= kFirstOwnPort && port < kFirstOwnPort + kOwnPortCount;
 }
 
 // A Gateway's listener on one port of the node. Of the Gateway API's routes, a request can only

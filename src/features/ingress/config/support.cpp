@@ -36,7 +36,7 @@ constexpr std::string_view kDisabledWhenFalse =
 constexpr std::string_view kOtherControllers =
     "*.ingress.kubernetes.io *haproxy* *konghq.com projectcontour.io k8s.apisix.apache.org "
     "ingress.pomerium.io";
-constexpr std::string_view kRestrictingWords =
+constexpr std::string_view kRestrictingAnnotations =
     "*auth* allow* *whitelist* *blacklist* *blocklist* *deny* *cidrs *snippet* *waf* plugin* "
     "policy security-groups client-ca";
 
@@ -153,7 +153,8 @@ UnsupportedSettings unsupported_in_ingress(networkingv1::Ingress ingress) {
     } else if (matches_pattern_list(kReplacedControllers, prefix)) {
       (annotation_may_restrict(name, value) ? out.restricting : out.ignored).insert(key);
     } else if (matches_pattern_list(kOtherControllers, prefix)) {
-      (matches_pattern_list(kRestrictingWords, name) ? out.restricting : out.ignored).insert(key);
+      (matches_pattern_list(kRestrictingAnnotations, name) ? out.restricting : out.ignored)
+          .insert(key);
     } else if (key == "kubernetes.io/ingress.allow-http" && value != "true") {
       out.restricting.insert(key);
     }

@@ -64,24 +64,24 @@ ConfigTracker::ConfigTracker(Env env, client::Client& client, client::InformerFa
       ingresses_(informers),
       classes_(informers),
       pools_(env, informers, std::move(cluster_domain), on_change_),
-      secrets_(env, client, client::resources::kSecrets, [this] { mark_identities_stale(); }),
+      secrets_(env, client, client::resources::kSecrets, [this] { mark_credentials_stale(); }),
       config_maps_(env, client, client::resources::kConfigMaps,
-                   [this] { mark_identities_stale(); }),
+                   [this] { mark_credentials_stale(); }),
       gateways_(env, client, informers, [this] {
         routes_stale_ = true;
         on_change_();
       }) {
-  const auto routes = [this](const auto& before, const auto& now) {
+  const auto mark_routes_stale = [this](const auto& before, const auto& now) {
     if (!affects_routes(before, now)) return;
     routes_stale_ = true;
     on_change_();
   };
-  ingresses_.add_handler(routes);
-  classes_.add_handler(routes);
+  ingresses_.add_handler(mark_routes_stale);
+  classes_.add_handler(mark_routes_stale);
 }
 
-void ConfigTracker::mark_identities_stale() {
-  identities_stale_ = true;
+void ConfigTracker::mark_credentials_stale() {
+  credentials_stale_ = true;
   on_change_();
 }
 
@@ -109,7 +109,7 @@ Task<void> ConfigTracker::refresh(TaskGroup* group) {
     GatewayPlan gateways = co_await gateways_.plan(web_ports_);
     refresh_routes(std::move(served), std::move(gateways), *group);
   }
-  if (std::exchange(identities_stale_, false)) {
+  if (std::exchange(credentials_stale_, false)) {
     refresh_identities();
     refresh_policies();
     refresh_tls_settings();
@@ -178,7 +178,7 @@ void ConfigTracker::track_objects(TaskGroup& group) {
   secrets_.track(secrets, group);
   std::erase_if(checked_secrets_,
                 [&](const auto& entry) { return !secrets.contains(entry.first); });
-  identities_stale_ = true;
+  credentials_stale_ = true;
 }
 
 // Settings that are incomplete are left out, so the proxy refuses the traffic that needs them.

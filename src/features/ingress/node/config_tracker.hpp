@@ -23,8 +23,8 @@ class ConfigTracker {
                 std::string cluster_domain, std::function<void()> on_change);
 
   Task<void> wait_synced();
-  bool changed() const noexcept { return routes_stale_ || identities_stale_ || pools_.changed(); }
-  // Processes changes, and watches the required Secrets in `group`.
+  bool changed() const noexcept { return routes_stale_ || credentials_stale_ || pools_.changed(); }
+  // Processes changes, and watches the required Secrets and ConfigMaps in `group`.
   Task<void> refresh(TaskGroup* group);
 
   const std::vector<Route>& routes() const noexcept { return routes_; }
@@ -54,7 +54,7 @@ class ConfigTracker {
   void refresh_policies();
   void refresh_tls_settings();
   void track_objects(TaskGroup& group);
-  void mark_identities_stale();
+  void mark_credentials_stale();
   void log_refused_hosts(const std::map<std::string, std::string>& hosts);
   ServerIdentity generate_default_identity() const;
   std::vector<Ptr<networkingv1::Ingress>> served_ingresses() const;
@@ -73,7 +73,7 @@ class ConfigTracker {
   ServerIdentity default_identity_;  // used when no certificate matches the SNI name
 
   bool routes_stale_ = true;
-  bool identities_stale_ = true;  // and all else that depends on Secrets or ConfigMaps
+  bool credentials_stale_ = true;  // everything that depends on Secrets or ConfigMaps
 
   std::vector<Route> routes_;
   std::vector<GatewayListener> listeners_;

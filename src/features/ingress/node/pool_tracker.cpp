@@ -11,10 +11,10 @@ namespace {
 // Of one Service: its ports that routes use, and the endpoints of all of those together.
 constexpr std::size_t kMaxPools = 256, kMaxEndpoints = 50'000;
 constexpr const char* kByService = "ingress-service";
-constexpr const char* kServiceName = "kubernetes.io/service-name";
+constexpr const char* kServiceNameLabel = "kubernetes.io/service-name";
 
 NamespacedName service_of(api::discoveryv1::EndpointSlice slice) {
-  return {slice.ns(), slice.labels()[kServiceName]};
+  return {slice.ns(), slice.labels()[kServiceNameLabel]};
 }
 
 // An ExternalName Service need not list its ports. If it does, the target port applies.
@@ -95,8 +95,8 @@ Pool PoolTracker::look_up(const std::string& name) {
   PoolSource source = PoolSource::parse(name);
   const std::string ns = source.service.ns;  // external names are charged to it
   Pool pool;
-  const std::size_t siblings = pool_counts_.at(source.service);
-  if (siblings > kMaxPools) return pool;
+  const std::size_t pool_count = pool_counts_.at(source.service);
+  if (pool_count > kMaxPools) return pool;
   for (int aliases = 0; aliases <= kMaxAliases; ++aliases) {
     const bool through_name = source.kind == PoolSource::Kind::host;
     if (through_name) {
@@ -127,7 +127,7 @@ Pool PoolTracker::look_up(const std::string& name) {
     }
     if (pool.server_name.empty()) pool.server_name = service->name() + "." + service->ns() + ".svc";
     // Any number of names can lead to one Service, so each gets only the smallest share.
-    const std::size_t max = kMaxEndpoints / (through_name ? kMaxPools : siblings);
+    const std::size_t max = kMaxEndpoints / (through_name ? kMaxPools : pool_count);
     isolate({"rules", "v1/services", service->ns(), service->name(), service->uid()}, [&] {
       const auto slices = slices_.by_index(kByService, source.service.to_string());
       pool.endpoints = endpoints_of(source, *service, slices, max);

@@ -47,9 +47,10 @@ Verdict AccessControl::check_before_authentication(Admission& admission) {
   const http::Request& request = *admission.request;
   const Route& route = *admission.route;
   if (!route.client_auth_policy.empty()) {
-    const PolicyPtr host = policies_.find(route.client_auth_policy);
-    if (!host || !host->settings.client_auth) return not_configured();
-    if (Verdict v = certificates_.check(*host, request, route, admission.to_backend)) return v;
+    const PolicyPtr host_policy = policies_.find(route.client_auth_policy);
+    if (!host_policy || !host_policy->settings.client_auth) return not_configured();
+    if (Verdict v = certificates_.check(*host_policy, request, route, admission.to_backend))
+      return v;
   }
   if (route.policy.empty()) return {};
   admission.policy = policies_.find(route.policy);

@@ -1,5 +1,5 @@
-// The ingress access log, in the "combined" format extended with duration in seconds, route and
-// endpoint.
+// The ingress access log, in the "combined" format extended with duration in seconds, host, route
+// and endpoint.
 #pragma once
 
 #include <string>

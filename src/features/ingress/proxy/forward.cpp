@@ -152,9 +152,9 @@ Task<void> Forwarder::handle(http::Request request, http::Exchange& exchange) {
   if (body != nullptr && body->body_follows()) state.body = body;
   // Also written if the client disconnects and this coroutine is cancelled.
   const ScopeExit log_request([&] { log_.add(state.log_entry); });
-  std::string queue;
-  if (!routing_.find_on_loop(state.request, state, queue)) {
-    Task<void> finding = routing_.find_on_thread(&state.request, &state, std::move(queue));
+  std::string ns;
+  if (!routing_.find_on_loop(state.request, state, ns)) {
+    Task<void> finding = routing_.find_on_thread(&state.request, &state, std::move(ns));
     co_await std::move(finding);
   }
   co_await forward(&state);

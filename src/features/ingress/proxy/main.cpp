@@ -78,13 +78,14 @@ class Proxy {
     } else if (v.has("tlsSettings")) {
       forwarder_.gateway_tls().update(v["tlsSettings"]);
     } else if (v.has("routes")) {
-      std::vector<GatewayListener> gateways;
-      for (const api::Value& l : v["listeners"].items()) gateways.push_back(listener_from(l));
+      std::vector<GatewayListener> gateway_listeners;
+      for (const api::Value& l : v["listeners"].items())
+        gateway_listeners.push_back(listener_from(l));
       for (const api::Value& r : v["routes"].items()) next_routes_.push_back(route_from(r));
       Task<void> next = v["more"].as_bool()
                             ? yield()  // receiving does not have to suspend
                             : forwarder_.routing().set_routes(std::exchange(next_routes_, {}),
-                                                              std::move(gateways));
+                                                              std::move(gateway_listeners));
       co_await std::move(next);
     } else if (v.has("listen")) {
       listen(static_cast<std::uint16_t>(v["listen"].as_int()), v["tls"].as_bool(), frame.fd);

@@ -20,9 +20,9 @@ EndpointPtr make_endpoint(const std::string& authority) {
 }  // namespace
 
 const WeightedBackend* pick_backend(const Route& route, Random& random) {
-  std::uint64_t all = 0;
-  for (const WeightedBackend& backend : route.backends) all += backend.weight;
-  std::uint64_t drawn = all == 0 ? 0 : random.below(all);
+  std::uint64_t total_weight = 0;
+  for (const WeightedBackend& backend : route.backends) total_weight += backend.weight;
+  std::uint64_t drawn = total_weight == 0 ? 0 : random.below(total_weight);
   for (const WeightedBackend& backend : route.backends) {
     if (drawn < backend.weight) return &backend;
     drawn -= backend.weight;
@@ -39,19 +39,19 @@ void Backends::update(const api::Value& pools) {
     }
     // Keep the state of endpoints that remain in the pool.
     std::vector<EndpointPtr>& known = pools_[pool.name];
-    std::vector<EndpointPtr> now;
+    std::vector<EndpointPtr> updated;
     const Pool wanted = pool_from(pool.value);
     if (wanted.refused) refused_.emplace(pool.name);
     for (const std::string& item : wanted.endpoints) {
       const std::string authority = item.substr(item.rfind('/') + 1);
       const auto same = std::ranges::find(known, authority, &Endpoint::authority);
-      now.push_back(same == known.end() ? make_endpoint(authority) : *same);
-      now.back()->h2c = item.starts_with(kH2c);
-      now.back()->tls = item.starts_with(kHttps);
-      now.back()->server_name = wanted.server_name;
-      now.back()->external = wanted.external;
+      updated.push_back(same == known.end() ? make_endpoint(authority) : *same);
+      updated.back()->h2c = item.starts_with(kH2c);
+      updated.back()->tls = item.starts_with(kHttps);
+      updated.back()->server_name = wanted.server_name;
+      updated.back()->external = wanted.external;
     }
-    known = std::move(now);
+    known = std::move(updated);
   }
 }
 

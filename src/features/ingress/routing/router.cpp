@@ -188,17 +188,17 @@ const Route* Router::find_tls_route(const GatewayListener& listener, std::string
 }
 
 bool Router::matches(const Route& route, std::string_view path, const http::Request& request,
-                     Steps& steps) const {
-  if (route.listener && (steps.listener == nullptr || steps.listener->host != *route.listener)) {
+                     MatchState& state) const {
+  if (route.listener && (state.listener == nullptr || state.listener->host != *route.listener)) {
     return false;
   }
   const auto known = patterns_.find(&route);
   const Patterns* patterns = known == patterns_.end() ? nullptr : known->second.get();
-  if (patterns != nullptr && steps.last_tried != nullptr) *steps.last_tried = &route;
+  if (patterns != nullptr && state.last_tried != nullptr) *state.last_tried = &route;
   if (route.pattern) {
     // No other pattern matches invalid UTF-8, which must not be a way around a refusal.
     const bool undecidable = route.refused && !is_ingress_pattern(route) && !api::is_utf8(path);
-    if (!undecidable && !Patterns::full_match(patterns->path, path, steps)) return false;
+    if (!undecidable && !Patterns::full_match(patterns->path, path, state)) return false;
   } else if (route.exact ? route.path != path : !has_path_prefix(route.path, path)) {
     return false;
   }
@@ -207,9 +207,9 @@ bool Router::matches(const Route& route, std::string_view path, const http::Requ
     const std::string* value = fields.find(wanted.first);
     return value != nullptr && *value == wanted.second;
   };
-  const auto fits = [&steps](const auto& fields, const auto& wanted) {
+  const auto fits = [&state](const auto& fields, const auto& wanted) {
     const std::string* value = fields.find(wanted.first);
-    return value != nullptr && Patterns::full_match(wanted.second, *value, steps);
+    return value != nullptr && Patterns::full_match(wanted.second, *value, state);
   };
   const auto header = [&](const auto& f) { return has(request.headers, f); };
   const auto parameter = [&](const auto& f) { return has(request.query, f); };
@@ -224,9 +224,9 @@ bool Router::matches(const Route& route, std::string_view path, const http::Requ
 
 const Route* Router::first_match(const std::vector<const Route*>& routes, std::string_view path,
                                  const http::Request& request, bool multi_label,
-                                 Steps& steps) const {
+                                 MatchState& state) const {
   for (const Route* route : routes) {
-    if ((!multi_label || route->multi_label_wildcard) && matches(*route, path, request, steps))
+    if ((!multi_label || route->multi_label_wildcard) && matches(*route, path, request, state))
       return route;
   }
   return nullptr;
@@ -238,17 +238,17 @@ const Route* Router::find(std::uint16_t number, const http::Request& request,
   if (port == ports_.end()) return nullptr;
   const std::string path = normalize_path(request.path);
   constexpr std::size_t kMaxSteps = 100'000'000;
-  Steps steps{Budget(kMaxSteps), last_tried};
+  MatchState state{Budget(kMaxSteps), last_tried};
   if (port->second.users.gateways) {
-    steps.listener = find_listener(number, host_name(request.headers.get("Host")));
+    state.listener = find_listener(number, host_name(request.headers.get("Host")));
   }
-  const Route* route = find_path(port->second, path, request, steps);
+  const Route* route = find_path(port->second, path, request, state);
   constexpr std::string_view kAmbiguous(";\\\0", 3);
   if (route == nullptr || route->refused || path.find_first_of(kAmbiguous) == std::string::npos) {
     return route;
   }
   // The request must be routable in both readings, unless the route names this very path.
-  const Route* other = find_path(port->second, lenient_path(path), request, steps);
+  const Route* other = find_path(port->second, lenient_path(path), request, state);
   if (route->path == path) return route;
   if (other == nullptr || other->refused) return other;
   return other->restricted && other->name != route->name ? nullptr : route;
@@ -270,12 +270,12 @@ std::vector<std::string> Router::groups(const Route& route, std::string_view pat
 }
 
 const Route* Router::find_path(const Port& port, std::string_view path,
-                               const http::Request& request, Steps& steps) const {
+                               const http::Request& request, MatchState& state) const {
   const std::string host = host_name(request.headers.get("Host"));
   const auto find_route = [&](std::string_view pattern, bool multi_label) -> const Route* {
     const auto found = port.hosts.find(pattern);
     if (found == port.hosts.end()) return nullptr;
-    return first_match(found->second, path, request, multi_label, steps);
+    return first_match(found->second, path, request, multi_label, state);
   };
   const Route* route = host.empty() ? nullptr : find_route(host, false);
   bool multi_label = false;
@@ -285,9 +285,9 @@ const Route* Router::find_path(const Port& port, std::string_view path,
     multi_label = true;
   }
   if (route == nullptr) route = find_route("", false);
-  if (route == nullptr) route = first_match(port.default_backends, path, request, false, steps);
+  if (route == nullptr) route = first_match(port.default_backends, path, request, false, state);
   // A route that was skipped may have been a restricted one.
-  return steps.exceeded() ? nullptr : route;
+  return state.exceeded() ? nullptr : route;
 }
 
 }  // namespace skiff::ingress

@@ -59,17 +59,17 @@ class Router {
   };
 
   struct Patterns;  // a route's regular expressions
-  struct Steps : Budget {
+  struct MatchState : Budget {
     const Route** last_tried;
     const GatewayListener* listener = nullptr;  // of the request's host
   };
-  // These spend `steps` on patterns, which match nothing once it is exceeded.
+  // These spend the budget of `state` on patterns, which match nothing once it is exceeded.
   bool matches(const Route& route, std::string_view path, const http::Request& request,
-               Steps& steps) const;
+               MatchState& state) const;
   const Route* find_path(const Port& port, std::string_view path, const http::Request& request,
-                         Steps& steps) const;
+                         MatchState& state) const;
   const Route* first_match(const std::vector<const Route*>& routes, std::string_view path,
-                           const http::Request& request, bool multi_label, Steps& steps) const;
+                           const http::Request& request, bool multi_label, MatchState& state) const;
 
   std::vector<Route> routes_;
   std::map<const Route*, std::unique_ptr<const Patterns>> patterns_;  // of those that have any

@@ -20,19 +20,17 @@ Task<void> Routing::set_routes(std::vector<Route> routes, std::vector<GatewayLis
   router_ = co_await thread_.run(build);
 }
 
-bool Routing::find_on_loop(const http::Request& request, RouteMatch& match,
-                           std::string& queue) const {
+bool Routing::find_on_loop(const http::Request& request, RouteMatch& match, std::string& ns) const {
   match.router = router_;
   const Route* last_tried = nullptr;
   if (LoopAllowance().attempt([&] { find_match(request, match, &last_tried); })) return true;
-  queue = last_tried->ns();
+  ns = last_tried->ns();
   return false;
 }
 
 Task<void> Routing::find_on_thread(const http::Request* request, RouteMatch* match,
-                                   std::string queue) {
-  return matching_.run(std::move(queue),
-                       [request, match] { find_match(*request, *match, nullptr); });
+                                   std::string ns) {
+  return matching_.run(std::move(ns), [request, match] { find_match(*request, *match, nullptr); });
 }
 
 }  // namespace skiff::ingress

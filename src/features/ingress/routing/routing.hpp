@@ -23,10 +23,10 @@ class Routing {
   Task<void> set_routes(std::vector<Route> routes, std::vector<GatewayListener> listeners = {});
   const std::shared_ptr<const Router>& router() const noexcept { return router_; }
 
-  // Returns false if the request needs find_on_thread(), whose `queue` it then sets.
-  bool find_on_loop(const http::Request& request, RouteMatch& match, std::string& queue) const;
-  // Requests of one queue wait in order, and the queues take turns.
-  Task<void> find_on_thread(const http::Request* request, RouteMatch* match, std::string queue);
+  // Returns false if the request needs find_on_thread(), whose `ns` it then sets.
+  bool find_on_loop(const http::Request& request, RouteMatch& match, std::string& ns) const;
+  // Requests of one namespace wait in order, and the namespaces take turns.
+  Task<void> find_on_thread(const http::Request* request, RouteMatch* match, std::string ns);
 
  private:
   BlockingPool& thread_;

@@ -98,11 +98,12 @@ Document<GatewaySlice> desired_slice(const Ptr<corev1::Service>& service, std::u
       .set_protocol(corev1::Protocol::kTCP);
   for (const auto node : nodes.all()) {
     if (out->endpoints().size() == kMaxNodes) break;
-    const std::optional<ProxyPort> open = find_proxy_port(*node, own);
+    const std::optional<ProxyPort> proxy_port = find_proxy_port(*node, own);
     const auto address = node->status().addresses().find_if([&](corev1::NodeAddress a) {
       return a.type() == "InternalIP" && is_v6(a.address()) == v6;
     });
-    if (!open || !open->error.empty() || !address.is_set() || !api::is_ready(*node)) continue;
+    if (!proxy_port || !proxy_port->error.empty() || !address.is_set() || !api::is_ready(*node))
+      continue;
     const auto endpoint = out.edit().endpoints().add();
     endpoint.addresses().add(address.address());
     endpoint.conditions().set_ready(true);

@@ -11,7 +11,7 @@ void add_roles(registry::Extensions& registry) {
   const Names networking = {"networking.k8s.io"};
   const Names gateway = {"gateway.networking.k8s.io"};
   const Names apiextensions = {"apiextensions.k8s.io"};
-  // All kinds of the Gateway API but GatewayClass.
+  // All resources of the Gateway API but GatewayClass.
   const Names namespaced = {"gateways",  "grpcroutes",   "httproutes",        "referencegrants",
                             "tlsroutes", "listenersets", "backendtlspolicies"};
   Names crds = {"gatewayclasses." + gateway.front()};

@@ -10,9 +10,9 @@ class WarningPlugin final : public registry::AdmissionPlugin {
  public:
   explicit WarningPlugin(const store::Store& store) : store_(store) {}
 
-  bool handles(const api::Resource& kind) const override {
-    return kind.group == "networking.k8s.io" || kind.group == kGatewayGroup ||
-           kind.is("", "services");
+  bool handles(const api::Resource& resource) const override {
+    return resource.group == "networking.k8s.io" || resource.group == kGatewayGroup ||
+           resource.is("", "services");
   }
 
   Result<Verdict> validate(const registry::AdmissionRequest& request) override {
@@ -24,38 +24,39 @@ class WarningPlugin final : public registry::AdmissionPlugin {
   }
 
  private:
-  UnsupportedSettings unsupported_in(const api::Resource& kind, const Value& object) const {
+  UnsupportedSettings unsupported_in(const api::Resource& resource, const Value& object) const {
     UnsupportedSettings out;
-    if (kind.is("", "services")) {
+    if (resource.is("", "services")) {
       if (replaces_traefik()) out = unsupported_in_backend(corev1::Service(object));
-    } else if (kind.is("networking.k8s.io", "ingresses")) {
+    } else if (resource.is("networking.k8s.io", "ingresses")) {
       const networkingv1::Ingress ingress(object);
       const auto service_of = [&](const std::string& name) {
         return find_stored<corev1::Service>(store_, kServiceKeys + ingress.ns() + "/" + name);
       };
       if (has_builtin_class(store_, ingress)) out = unsupported_with_backends(ingress, service_of);
-    } else if (kind.is("networking.k8s.io", "ingressclasses")) {
+    } else if (resource.is("networking.k8s.io", "ingressclasses")) {
       const auto spec = networkingv1::IngressClass(object).spec();
       if (spec.controller() == kIngressController && spec.has_parameters()) {
         out.ignored.insert("spec.parameters");
       }
-    } else if (kind.is(kGatewayGroup, "gatewayclasses")) {
+    } else if (resource.is(kGatewayGroup, "gatewayclasses")) {
       const gatewayv1::GatewayClass gateway_class(object);
       if (gateway_class.spec().controller_name() == kGatewayController) {
         out = unsupported_in_class(gateway_class);
       }
-    } else if (kind.is(kGatewayGroup, "listenersets")) {
+    } else if (resource.is(kGatewayGroup, "listenersets")) {
       if (has_builtin_class(store_, gatewayv1::ListenerSet(object))) {
         out = unsupported_in_gateway(ListenerOwner(object));
       }
-    } else if (kind.is(kGatewayGroup, "backendtlspolicies")) {
+    } else if (resource.is(kGatewayGroup, "backendtlspolicies")) {
       if (store_.get(kGatewayClassKeys + kGatewayClass).has_value()) {
         out = unsupported_in_policy(gatewayv1::BackendTLSPolicy(object));
       }
-    } else if (kind.is(kGatewayGroup, "gateways")) {
+    } else if (resource.is(kGatewayGroup, "gateways")) {
       const gatewayv1::Gateway gateway(object);
       if (has_builtin_class(store_, gateway)) out = unsupported_in_gateway(gateway);
-    } else if (kind.is(kGatewayGroup, "httproutes") || kind.is(kGatewayGroup, "grpcroutes")) {
+    } else if (resource.is(kGatewayGroup, "httproutes") ||
+               resource.is(kGatewayGroup, "grpcroutes")) {
       const GatewayRoute route(object);
       if (may_have_builtin_parent(route)) out = unsupported_in_route(route);
     }
