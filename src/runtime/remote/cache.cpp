@@ -1,4 +1,6 @@
 // Caches the state of a CRI runtime by listing it every second, as upstream's kubelet does.
+#include <set>
+
 #include "cri/codec.hpp"
 #include "cri/files.hpp"
 #include "remote/host_files.hpp"
