@@ -5,7 +5,7 @@ set(schema_groups meta core apiregistration apps events authentication authoriza
 list(TRANSFORM schema_groups PREPEND ${CMAKE_SOURCE_DIR}/src/api/schema/ OUTPUT_VARIABLE schema_files)
 list(TRANSFORM schema_files APPEND .schema)
 set(unserved_groups adaptermetrics admission apidiscovery audit clientcmd common config conversion
-    diagnostics kubeletconfig kubescheduler)
+    diagnostics kubeletconfig kubeletstats kubescheduler)
 list(TRANSFORM unserved_groups REPLACE ".+" "${CMAKE_SOURCE_DIR}/src/api/schema/unserved/\\0.schema"
     OUTPUT_VARIABLE unserved_files)
 

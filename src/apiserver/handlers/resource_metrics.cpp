@@ -5,7 +5,7 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/metrics.hpp"
 #include "skiff/api/views/core.hpp"
-#include "skiff/api/views/diagnostics.hpp"
+#include "skiff/api/views/kubeletstats.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/fan_out.hpp"
 
@@ -81,7 +81,7 @@ Value pod_metrics(const api::Object& pod, const std::map<std::string, UsageSampl
 }  // namespace
 
 NodeSample NodeSample::parse(const Value& summary, WallTime at) {
-  const api::diagnosticsv1::Summary stats(summary);
+  const api::kubeletstatsv1alpha1::Summary stats(summary);
   NodeSample out;
   out.node = parse_sample(stats.node(), at);
   for (const auto pod : stats.pods()) {

@@ -12,44 +12,54 @@ using runtime::SandboxStatus;
 
 constexpr Duration kSampleTtl = 10min;  // expiry of unused samples
 
-std::int64_t number(std::uint64_t n) { return static_cast<std::int64_t>(n); }
-
-Value disk_stats(const DiskUsage& disk, std::uint64_t used, const std::string& at) {
-  Value out = Value::object({{"time", Value(at)}});
-  out.set("availableBytes", number(disk.available));
-  out.set("capacityBytes", number(disk.capacity));
-  out.set("usedBytes", number(used));
-  out.set("inodesFree", number(disk.inodes_free));
-  out.set("inodes", number(disk.inodes));
-  out.set("inodesUsed", number(disk.inodes - std::min(disk.inodes, disk.inodes_free)));
-  return out;
+// `T` is FsStats or VolumeStats.
+template <class T>
+void set_disk_stats(api::Editor<T> out, const DiskUsage& disk, std::uint64_t used, WallTime at) {
+  out.set_time(format_time(at))
+      .set_available_bytes(disk.available)
+      .set_capacity_bytes(disk.capacity)
+      .set_used_bytes(used)
+      .set_inodes_free(disk.inodes_free)
+      .set_inodes(disk.inodes)
+      .set_inodes_used(disk.inodes - std::min(disk.inodes, disk.inodes_free));
 }
 
-Value reference_to(const SandboxStatus& sandbox) {
-  return Value::object({{"name", sandbox.config.name},
-                        {"namespace", sandbox.config.name_space},
-                        {"uid", sandbox.config.uid}});
-}
-
-Value interface_stats(const InterfaceUsage& usage) {
-  Value out = Value::object({{"name", usage.name}});
-  out.set("rxBytes", number(usage.received.bytes));
-  out.set("rxErrors", number(usage.received.errors));
-  out.set("txBytes", number(usage.sent.bytes));
-  out.set("txErrors", number(usage.sent.errors));
-  return out;
-}
-
-Value network_stats(const std::vector<InterfaceUsage>& interfaces, const std::string& at) {
-  Value out = Value::object();
-  Value all = Value::array();
-  for (const InterfaceUsage& one : interfaces) {
-    all.push_back(interface_stats(one));
-    if (one.name == "eth0") out = interface_stats(one);
+void set_network_stats(api::Editor<statsapi::NetworkStats> out,
+                       const std::vector<InterfaceUsage>& interfaces, WallTime at) {
+  const auto fill = [](auto stats, const InterfaceUsage& usage) {
+    stats.set_name(usage.name)
+        .set_rx_bytes(usage.received.bytes)
+        .set_rx_errors(usage.received.errors)
+        .set_tx_bytes(usage.sent.bytes)
+        .set_tx_errors(usage.sent.errors);
+  };
+  out.set_time(format_time(at));
+  for (const InterfaceUsage& usage : interfaces) {
+    if (usage.name == "eth0") fill(out, usage);
+    fill(out.interfaces().add(), usage);
   }
-  out.set("time", at);
-  out.set("interfaces", std::move(all));
-  return out;
+}
+
+void set_memory_stats(api::Editor<statsapi::MemoryStats> out, const runtime::Usage& usage) {
+  out.set_time(format_time(usage.at));
+  if (usage.memory_limit > usage.memory_working_set) {
+    out.set_available_bytes(usage.memory_limit - usage.memory_working_set);
+  }
+  out.set_usage_bytes(usage.memory_usage)
+      .set_working_set_bytes(usage.memory_working_set)
+      .set_rss_bytes(usage.memory_rss)
+      .set_page_faults(usage.page_faults)
+      .set_major_page_faults(usage.major_page_faults);
+}
+
+void set_volume_stats(api::ListEditor<statsapi::VolumeStats> out, const std::string& ns,
+                      const std::vector<VolumeManager::ClaimUsage>& claims, WallTime at) {
+  out.reset();
+  for (const VolumeManager::ClaimUsage& claim : claims) {
+    const auto volume = out.add();
+    set_disk_stats(volume, claim.disk, claim.disk.used, at);
+    volume.set_name(claim.volume).pvc_ref().set_name(claim.claim).set_namespace(ns);
+  }
 }
 
 }  // namespace
@@ -80,37 +90,21 @@ std::uint64_t StatsProvider::rate_of(const std::string& key, WallTime at,
   return last.rate;
 }
 
-Value StatsProvider::usage_of(const std::string& key, const runtime::Usage& usage) {
-  const std::string at = format_time(usage.at);
-  Value cpu = Value::object({{"time", Value(at)}});
-  cpu.set("usageNanoCores", number(rate_of(key, usage.at, usage.cpu_nanoseconds)));
-  cpu.set("usageCoreNanoSeconds", number(usage.cpu_nanoseconds));
-  Value memory = Value::object({{"time", Value(at)}});
-  if (usage.memory_limit > usage.memory_working_set) {
-    memory.set("availableBytes", number(usage.memory_limit - usage.memory_working_set));
-  }
-  memory.set("usageBytes", number(usage.memory_usage));
-  memory.set("workingSetBytes", number(usage.memory_working_set));
-  memory.set("rssBytes", number(usage.memory_rss));
-  memory.set("pageFaults", number(usage.page_faults));
-  memory.set("majorPageFaults", number(usage.major_page_faults));
-  Value out = Value::object({{"cpu", std::move(cpu)}});
-  out.set("memory", std::move(memory));
-  return out;
+void StatsProvider::set_cpu_stats(api::Editor<statsapi::CPUStats> out, const std::string& key,
+                                  WallTime at, std::uint64_t cpu_nanoseconds) {
+  out.set_time(format_time(at))
+      .set_usage_nano_cores(rate_of(key, at, cpu_nanoseconds))
+      .set_usage_core_nano_seconds(cpu_nanoseconds);
 }
 
-Value StatsProvider::container_stats(const ContainerUsage& usage) {
-  Value out = Value::object({{"name", usage.name}});
+void StatsProvider::set_container_stats(api::Editor<statsapi::ContainerStats> out,
+                                        const runtime::ContainerUsage& usage) {
   const auto status = runtime_.container_status(usage.container_id);
   const WallTime started = status && status->started_at ? *status->started_at : usage.usage.at;
-  out.set("startTime", format_time(started));
-  Value stats = usage_of(usage.container_id, usage.usage);
-  out.set("cpu", stats["cpu"]);
-  out.set("memory", stats["memory"]);
-  Value files = Value::object({{"time", format_time(usage.usage.at)}});
-  files.set("usedBytes", number(usage.writable_layer_bytes));
-  out.set("rootfs", std::move(files));
-  return out;
+  out.set_name(usage.name).set_start_time(format_time(started));
+  set_cpu_stats(out.cpu(), usage.container_id, usage.usage.at, usage.usage.cpu_nanoseconds);
+  set_memory_stats(out.memory(), usage.usage);
+  out.rootfs().set_time(format_time(usage.usage.at)).set_used_bytes(usage.writable_layer_bytes);
 }
 
 Task<std::optional<runtime::Usage>> StatsProvider::measure_node(NodeUsage host) {
@@ -141,32 +135,23 @@ Task<std::optional<runtime::Usage>> StatsProvider::measure_node(NodeUsage host) 
   co_return out;
 }
 
-Value StatsProvider::node_stats(const NodeUsage& usage,
-                                const std::optional<runtime::Usage>& node_usage, WallTime at) {
+void StatsProvider::set_node_stats(api::Editor<statsapi::NodeStats> out, const NodeUsage& host,
+                                   const std::optional<runtime::Usage>& node_usage, WallTime at) {
   const std::string now = format_time(at);
-  Value out =
-      Value::object({{"nodeName", options_.node_name}, {"startTime", format_time(started_at_)}});
-  Value memory = Value::object({{"time", Value(now)}});
-  memory.set("availableBytes", number(usage.memory_available));
+  out.set_node_name(options_.node_name).set_start_time(format_time(started_at_));
+  out.memory().set_time(now).set_available_bytes(host.memory_available);
   if (node_usage) {
-    Value cpu = Value::object({{"time", Value(now)}});
-    cpu.set("usageNanoCores", number(rate_of("", at, node_usage->cpu_nanoseconds)));
-    cpu.set("usageCoreNanoSeconds", number(node_usage->cpu_nanoseconds));
-    out.set("cpu", std::move(cpu));
-    memory.set("usageBytes", number(node_usage->memory_usage));
-    memory.set("workingSetBytes", number(node_usage->memory_working_set));
-    memory.set("rssBytes", number(node_usage->memory_rss));
+    set_cpu_stats(out.cpu(), "", at, node_usage->cpu_nanoseconds);
+    out.memory()
+        .set_usage_bytes(node_usage->memory_usage)
+        .set_working_set_bytes(node_usage->memory_working_set)
+        .set_rss_bytes(node_usage->memory_rss);
   }
-  out.set("memory", std::move(memory));
-  Value swap = Value::object({{"time", Value(now)}});
-  swap.set("swapAvailableBytes", number(usage.swap_total - usage.swap_used));
-  swap.set("swapUsageBytes", number(usage.swap_used));
-  out.set("swap", std::move(swap));
-  Value rlimit = Value::object({{"time", Value(now)}});
-  rlimit.set("maxpid", number(usage.max_processes));
-  rlimit.set("curproc", number(usage.processes));
-  out.set("rlimit", std::move(rlimit));
-  return out;
+  out.swap()
+      .set_time(now)
+      .set_swap_available_bytes(host.swap_total - host.swap_used)
+      .set_swap_usage_bytes(host.swap_used);
+  out.rlimit().set_time(now).set_maxpid(host.max_processes).set_curproc(host.processes);
 }
 
 Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
@@ -178,49 +163,46 @@ Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
   const auto node_usage = co_await measure_node(host.node);
   const WallTime at = env_.clock->wall();
   std::erase_if(samples_, [&](const auto& s) { return at - s.second.at > kSampleTtl; });
-  Value node = node_stats(host.node, node_usage, at);
+  Document<statsapi::Summary> out;
+  set_node_stats(out.edit().node(), host.node, node_usage, at);
   if (!only_cpu_and_memory) {
-    const std::string now = format_time(at);
-    const std::uint64_t used = host.disk.capacity - host.disk.available;
-    node.set("fs", disk_stats(host.disk, used, now));
-    node.member("runtime").set("imageFs", disk_stats(host.image_disk(), images_.used_bytes(), now));
+    const auto node = out.edit().node();
+    set_disk_stats(node.fs(), host.disk, host.disk.capacity - host.disk.available, at);
+    set_disk_stats(node.runtime().image_fs(), host.image_disk(), images_.used_bytes(), at);
   }
   std::map<std::string, int> pids = network_processes();
   VolumeManager::UsageByPod claims;
   if (!only_cpu_and_memory) claims = co_await volumes_.usage(pods_());
-  Value pods = Value::array();
+  out.edit().pods().reset();
   for (const SandboxStatus& sandbox : runtime_.list_sandboxes()) {
     if (sandbox.state != runtime::SandboxState::ready) continue;
-    Value pod = Value::object({{"podRef", reference_to(sandbox)}});
-    pod.set("startTime", format_time(sandbox.created_at));
-    Value list = Value::array();
+    const auto pod = out.edit().pods().add();
+    pod.pod_ref()
+        .set_name(sandbox.config.name)
+        .set_namespace(sandbox.config.name_space)
+        .set_uid(sandbox.config.uid);
+    pod.set_start_time(format_time(sandbox.created_at)).containers().reset();
     std::uint64_t written = 0;
     for (const ContainerUsage& c : containers ? *containers : std::vector<ContainerUsage>()) {
       if (c.sandbox_id != sandbox.id) continue;
-      list.push_back(container_stats(c));
+      set_container_stats(pod.containers().add(), c);
       written += c.writable_layer_bytes;
     }
-    pod.set("containers", std::move(list));
     const std::string id = sandbox.id;
     if (const auto usage = co_await runtime_.sandbox_stats(id)) {
-      Value total = usage_of(id, *usage);
-      pod.set("cpu", total["cpu"]);
-      pod.set("memory", total["memory"]);
-      pod.member("process_stats").set("process_count", number(usage->processes));
+      set_cpu_stats(pod.cpu(), id, usage->at, usage->cpu_nanoseconds);
+      set_memory_stats(pod.memory(), *usage);
+      pod.process_stats().set_process_count(usage->processes);
     }
-    if (!only_cpu_and_memory) {
-      pod.set("ephemeral-storage", disk_stats(host.disk, written, format_time(at)));
-      const auto interfaces = co_await network_usage(pids[id]);
-      if (!interfaces.empty()) pod.set("network", network_stats(interfaces, format_time(at)));
-      if (const auto found = claims.find(sandbox.config.uid); found != claims.end()) {
-        pod.set("volume", volume_stats(sandbox.config.name_space, found->second));
-      }
+    if (only_cpu_and_memory) continue;
+    set_disk_stats(pod.ephemeral_storage(), host.disk, written, at);
+    const auto interfaces = co_await network_usage(pids[id]);
+    if (!interfaces.empty()) set_network_stats(pod.network(), interfaces, at);
+    if (const auto found = claims.find(sandbox.config.uid); found != claims.end()) {
+      set_volume_stats(pod.volume(), sandbox.config.name_space, found->second, env_.clock->wall());
     }
-    pods.push_back(std::move(pod));
   }
-  Value out = Value::object({{"node", std::move(node)}});
-  out.set("pods", std::move(pods));
-  co_return out;
+  co_return std::move(out).release();
 }
 
 std::map<std::string, int> StatsProvider::network_processes() const {
@@ -234,18 +216,6 @@ std::map<std::string, int> StatsProvider::network_processes() const {
 Task<std::vector<InterfaceUsage>> StatsProvider::network_usage(int pid) {
   auto read = [pid] { return read_network_usage(pid); };
   co_return co_await env_.blocking->run(std::move(read));
-}
-
-Value StatsProvider::volume_stats(const std::string& ns,
-                                  const std::vector<VolumeManager::ClaimUsage>& claims) const {
-  Value out = Value::array();
-  for (const VolumeManager::ClaimUsage& claim : claims) {
-    Value one = disk_stats(claim.disk, claim.disk.used, format_time(env_.clock->wall()));
-    one.set("name", claim.volume);
-    one.set("pvcRef", Value::object({{"name", claim.claim}, {"namespace", ns}}));
-    out.push_back(std::move(one));
-  }
-  return out;
 }
 
 }  // namespace skiff::kubelet

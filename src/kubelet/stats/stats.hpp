@@ -10,10 +10,13 @@
 #include "common/api_types.hpp"
 #include "common/node_usage.hpp"
 #include "common/pod.hpp"
+#include "skiff/api/editors/kubeletstats.hpp"
 #include "skiff/kubelet/kubelet.hpp"
 #include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
+
+namespace statsapi = api::kubeletstatsv1alpha1;
 
 class StatsProvider {
  public:
@@ -39,15 +42,15 @@ class StatsProvider {
   };
   // Returns the CPU usage rate since the previous sample of `key`.
   std::uint64_t rate_of(const std::string& key, WallTime at, std::uint64_t cpu_nanoseconds);
-  Value usage_of(const std::string& key, const runtime::Usage& usage);
+  void set_cpu_stats(api::Editor<statsapi::CPUStats> out, const std::string& key, WallTime at,
+                     std::uint64_t cpu_nanoseconds);
   // The node's CPU and memory usage. It is that of `host`, except on a node of a local cluster.
   // Empty if unknown.
   Task<std::optional<runtime::Usage>> measure_node(NodeUsage host);
-  Value node_stats(const NodeUsage& host, const std::optional<runtime::Usage>& node_usage,
-                   WallTime at);
-  Value container_stats(const runtime::ContainerUsage& usage);
-  Value volume_stats(const std::string& ns,
-                     const std::vector<VolumeManager::ClaimUsage>& claims) const;
+  void set_node_stats(api::Editor<statsapi::NodeStats> out, const NodeUsage& host,
+                      const std::optional<runtime::Usage>& node_usage, WallTime at);
+  void set_container_stats(api::Editor<statsapi::ContainerStats> out,
+                           const runtime::ContainerUsage& usage);
   // Returns a process in the network namespace of each sandbox that has a running container.
   std::map<std::string, int> network_processes() const;
   Task<std::vector<InterfaceUsage>> network_usage(int pid);
