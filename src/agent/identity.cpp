@@ -5,6 +5,7 @@
 
 #include "certificate_requests.hpp"
 #include "kubeconfig_connection.hpp"
+#include "skiff/api/views/clientcmd.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/yaml_file.hpp"
@@ -97,17 +98,17 @@ Result<void> read_credentials(const std::string& directory, NodeIdentity& out) {
 
 Result<std::string> ca_in_kubeconfig(const process::ServerOptions& options) {
   SKIFF_TRY(const Value config, cli::read_yaml_file(options.kubeconfig()));
-  const Value& cluster = config["clusters"][std::size_t{0}]["cluster"];
-  return base64_decode(cluster["certificate-authority-data"].as_string());
+  const auto cluster = api::clientcmdv1::Config(config).clusters()[0].cluster();
+  return base64_decode(cluster.certificate_authority_data());
 }
 
 // The kubeconfig is replaced atomically, so it is complete even after an interrupted renewal.
 Result<void> restore_credentials(const process::ServerOptions& options) {
   SKIFF_TRY(const Value config, cli::read_yaml_file(options.kubeconfig()));
-  const Value& user = config["users"][std::size_t{0}]["user"];
+  const auto user = api::clientcmdv1::Config(config).users()[0].user();
   pki::KeyPair pair;
-  SKIFF_TRY(pair.certificate_pem, base64_decode(user["client-certificate-data"].as_string()));
-  SKIFF_TRY(pair.key_pem, base64_decode(user["client-key-data"].as_string()));
+  SKIFF_TRY(pair.certificate_pem, base64_decode(user.client_certificate_data()));
+  SKIFF_TRY(pair.key_pem, base64_decode(user.client_key_data()));
   SKIFF_TRY(const std::string ca, ca_in_kubeconfig(options));
   SKIFF_TRY(const auto certificate, pki::Certificate::from_pem(pair.certificate_pem));
   SKIFF_CHECK(pki::PrivateKey::from_pem(pair.key_pem));

@@ -6,6 +6,7 @@
 
 #include "certificate_requests.hpp"
 #include "skiff/agent/server_list.hpp"
+#include "skiff/api/editors/clientcmd.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/files.hpp"
@@ -41,21 +42,25 @@ Result<void> write_if_changed(const std::string& path, const std::string& text) 
 }
 
 std::string kubeconfig_of(const ClusterAccess& access) {
-  const auto entry = [](const char* kind, Value content) {
-    return Value::array({Value::object({{"name", "node"}, {kind, std::move(content)}})});
-  };
-  Value cluster = Value::object({{"server", access.server}});
-  cluster.set("certificate-authority-data", base64_encode(access.tls.ca_pem));
-  if (!access.tls.server_name.empty()) cluster.set("tls-server-name", access.tls.server_name);
-  Value user;
-  user.set("client-certificate-data", base64_encode(access.tls.identity.certificate_pem));
-  user.set("client-key-data", base64_encode(access.tls.identity.key_pem));
-  Value config = Value::object({{"apiVersion", "v1"}, {"kind", "Config"}});
-  config.set("clusters", entry("cluster", std::move(cluster)));
-  config.set("users", entry("user", std::move(user)));
-  config.set("contexts", entry("context", Value::object({{"cluster", "node"}, {"user", "node"}})));
-  config.set("current-context", "node");
-  return api::to_yaml(config);
+  Value out;
+  const auto config = api::edit<api::clientcmdv1::Config>(out);
+  config.set_api_version("v1").set_kind("Config");
+  config.clusters()
+      .add()
+      .set_name("node")
+      .cluster()
+      .set_server(access.server)
+      .set_certificate_authority_data(base64_encode(access.tls.ca_pem))
+      .set_tls_server_name(api::omit_empty(access.tls.server_name));
+  config.users()
+      .add()
+      .set_name("node")
+      .user()
+      .set_client_certificate_data(base64_encode(access.tls.identity.certificate_pem))
+      .set_client_key_data(base64_encode(access.tls.identity.key_pem));
+  config.contexts().add().set_name("node").context().set_cluster("node").set_user("node");
+  config.set_current_context("node");
+  return api::to_yaml(out);
 }
 
 Result<void> check_access(const ClusterAccess& access) {
