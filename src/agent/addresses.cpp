@@ -243,12 +243,13 @@ Task<void> wait_for_address_loss(Clock* clock, std::string current, std::string 
   std::string before = current;
   for (;;) {
     co_await clock->sleep_for(kPollPeriod);
-    std::string now = current;
-    if (!has_address(current, pod_bridge)) now = host_address(pod_bridge, v6);
-    if (now.empty() && (!even_without_replacement || has_address(current, ""))) now = current;
+    std::string observed = current;
+    if (!has_address(current, pod_bridge)) observed = host_address(pod_bridge, v6);
+    if (observed.empty() && (!even_without_replacement || has_address(current, "")))
+      observed = current;
     // Require the same result twice, because interfaces flap during reconfiguration.
-    if (now != current && now == before) co_return;
-    before = now;
+    if (observed != current && observed == before) co_return;
+    before = observed;
   }
 }
 

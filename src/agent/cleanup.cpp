@@ -90,8 +90,8 @@ Result<void> remove_tables() {
   SKIFF_CHECK(sys::restore_host_sysctl(sys::kRouteLocalnet));
   Result<void> removed = remove_table(nft::Family::bridge, "skiff-guard");
   for (const char* name : {"skiff-proxy", "skiff-policy", "skiff-network", "skiff-dns"}) {
-    const Result<void> one = remove_ip_tables(name);
-    if (removed) removed = one;
+    const Result<void> removal = remove_ipv4_and_ipv6_tables(name);
+    if (removed) removed = removal;
   }
   // A kernel without nftables, or without one of its families, has no such table to remove.
   if (!removed && (removed.error().code == Code::unavailable || !proxy::check())) return {};
@@ -150,7 +150,7 @@ void remove_alias(const std::string& data_dir) {
 
 }  // namespace
 
-Result<void> remove_ip_tables(const std::string& name) {
+Result<void> remove_ipv4_and_ipv6_tables(const std::string& name) {
   SKIFF_CHECK(remove_table(nft::Family::ipv4, name));
   return remove_table(nft::Family::ipv6, name);
 }

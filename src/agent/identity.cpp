@@ -83,10 +83,10 @@ Task<Result<pki::KeyPair>> certify_kubelet(Env env, client::Client* client,
 WallTime renewal_time(const pki::KeyPair& pair, const std::string& ca_pem) {
   const auto certificate = pki::Certificate::from_pem(pair.certificate_pem);
   const auto signer = pki::Certificate::from_pem(ca_pem);
-  const bool current =
+  const bool from_signing_ca =
       certificate && signer &&
       pki::verify_chain(pair.certificate_pem, signer->to_pem(), certificate->not_after() - 1s);
-  return current ? certificate->renew_at() : WallTime{};
+  return from_signing_ca ? certificate->renew_at() : WallTime{};
 }
 
 Result<void> read_credentials(const std::string& directory, NodeIdentity& out) {

@@ -27,8 +27,8 @@ Archives scan_archives(const std::string& directory) {
   for (const auto& entry : fs::directory_iterator(directory, ec)) {
     const std::string name = entry.path().filename();
     if (name.starts_with('.') || !entry.is_regular_file(ec)) continue;
-    const auto changed = entry.last_write_time(ec).time_since_epoch().count();
-    out.versions[name] = std::to_string(entry.file_size(ec)) + " " + std::to_string(changed);
+    const auto mtime = entry.last_write_time(ec).time_since_epoch().count();
+    out.versions[name] = std::to_string(entry.file_size(ec)) + " " + std::to_string(mtime);
   }
   return out;
 }

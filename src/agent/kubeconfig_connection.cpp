@@ -133,12 +133,12 @@ Task<Result<std::string>> KubeconfigConnection::load() {
                                         " belongs to a node of a skiff cluster: use another "
                                         "--data-dir with --kubeconfig"};
   }
-  const std::string own = options_.kubeconfig();
-  if (has_joined_with_kubeconfig(options_.data_dir) && file_exists(own)) {
-    Result<ClusterAccess> saved = co_await client::load_kubeconfig(env_, own, "");
+  const std::string saved_path = options_.kubeconfig();
+  if (has_joined_with_kubeconfig(options_.data_dir) && file_exists(saved_path)) {
+    Result<ClusterAccess> saved = co_await client::load_kubeconfig(env_, saved_path, "");
     const auto certificate =
         saved ? node_certificate_in(*saved, options_.node_name) : saved.error();
-    if (!certificate) co_return annotate(certificate.error(), own);
+    if (!certificate) co_return annotate(certificate.error(), saved_path);
     if (*certificate) access_ = std::move(*saved);
     cluster_dns_ = read_join_record(options_.data_dir)["cluster-dns"].as_string();
   }

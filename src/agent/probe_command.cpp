@@ -92,7 +92,7 @@ Task<Result<void>> serve_echo(Env env) {
 }
 
 // RFC 1035, section 4.1.
-std::string dns_question(const std::string& id, std::string_view name, bool v6) {
+std::string dns_query(const std::string& id, std::string_view name, bool v6) {
   constexpr char kHeaderAfterId[] = {1, 0, 0, 1, 0, 0, 0, 0, 0, 0};  // recursive, one question
   constexpr char kTypeA = 1, kTypeAaaa = 28, kClassInternet = 1;
   std::string query = id + std::string(kHeaderAfterId, sizeof kHeaderAfterId);
@@ -244,7 +244,7 @@ class Prober {
 
   Task<Result<void>> resolve() {
     const std::string id = env_.random->name_suffix(2);
-    const std::string query = dns_question(id, request_.dns_name, request_.dns_answer.v6);
+    const std::string query = dns_query(id, request_.dns_name, request_.dns_answer.v6);
     auto exchanging = probe_.kind == Probe::Kind::udp_dns ? exchange_datagram(query)
                                                           : exchange_dns_over_tcp(query);
     SKIFF_CO_TRY(const std::string reply, co_await std::move(exchanging));

@@ -34,10 +34,10 @@ Task<Result<void>> ServerConnection::open() {
   co_return Result<void>();
 }
 
-void ServerConnection::start(TaskGroup& group, netlink::Ranges pods,
+void ServerConnection::start(TaskGroup& group, netlink::Ranges pod_cidrs,
                              std::function<void()> identity_changed) {
   group_ = &group;
-  pods_ = std::move(pods);
+  pod_cidrs_ = std::move(pod_cidrs);
   identity_changed_ = std::move(identity_changed);
   write_files();
   supervise(env_, "certificates", group,
@@ -114,7 +114,7 @@ void ServerConnection::open_tunnels() {
   membership::TunnelOptions o;
   o.kubelet_host = options_.binds_one_address() ? options_.bind_address : "127.0.0.1";
   o.kubelet_port = static_cast<std::uint16_t>(options_.kubelet_port);
-  o.pods = pods_;
+  o.pods = pod_cidrs_;
   for (const std::string& server : servers_.all()) {
     auto& tunnel = tunnels_[server];
     if (tunnel) continue;

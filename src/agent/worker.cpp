@@ -152,13 +152,13 @@ Task<Result<void>> Worker::make(const membership::Identity& identity) {
     begin_host_record(options_.data_dir);
     disable_route_localnet();  // until the proxy has written its rules
   }
-  const bool pods = !options_.disabled("kubelet") && !options_.disabled("network");
+  const bool has_pod_network = !options_.disabled("kubelet") && !options_.disabled("network");
   if (options_.kubelet_only()) {
     nftables_ = false;  // all rules are the cluster's
-  } else if (pods || !options_.disabled("proxy")) {
+  } else if (has_pod_network || !options_.disabled("proxy")) {
     SKIFF_CO_CHECK(detect_nftables());
   }
-  if (pods && options_.pod_network == "cni" && !options_.kubelet_only())
+  if (has_pod_network && options_.pod_network == "cni" && !options_.kubelet_only())
     component_pods_ = std::make_unique<NodeComponentPods>(env_, options_.node_name);
   if (!options_.disabled("proxy")) {
     watch_server_addresses();
@@ -180,7 +180,7 @@ Task<Result<void>> Worker::make(const membership::Identity& identity) {
   for (const auto& [enabled, table] :
        {std::pair(proxy_ != nullptr, "skiff-proxy"),
         std::pair(policies_ != nullptr, "skiff-policy"), std::pair(dns_ != nullptr, "skiff-dns")}) {
-    const Result<void> removed = enabled ? Result<void>() : remove_ip_tables(table);
+    const Result<void> removed = enabled ? Result<void>() : remove_ipv4_and_ipv6_tables(table);
     if (!removed) log::warn("agent", "failed to delete stale rules", {{"error", removed.error()}});
   }
   co_return Result<void>();
@@ -203,12 +203,13 @@ void Worker::add_problem_sources() {
     log::warn("agent", cgroups.detail, {{"advice", cgroups.advice}});
     problems_.add({cgroups.detail, cgroups.advice});
   }
-  const auto retried = [](const char* what, const std::string& error) {
+  const auto retried_problem = [](const char* what, const std::string& error) {
     return NodeProblems::Problem{error.empty() ? "" : what + error,
                                  "remove the cause; skiff retries"};
   };
-  problems_.add_source([this, retried] {
-    return retried("failed to write the rules for Services: ", proxy_ ? proxy_->failure() : "");
+  problems_.add_source([this, retried_problem] {
+    return retried_problem("failed to write the rules for Services: ",
+                           proxy_ ? proxy_->failure() : "");
   });
   if (!network_) return;
   problems_.add_source([this]() -> NodeProblems::Problem {
@@ -223,14 +224,15 @@ void Worker::add_problem_sources() {
     if (!network_->ready() || !network_->failure().empty()) return NodeProblems::Problem();
     return check_route_to_pods(network_->gateway(), addresses_.cluster);
   });
-  problems_.add_source([this, retried] {
-    return retried("failed to restore the pod network: ", network_->failure());
+  problems_.add_source([this, retried_problem] {
+    return retried_problem("failed to restore the pod network: ", network_->failure());
   });
-  problems_.add_source([this, retried] {
-    return retried("failed to install the CNI plugin: ", extensible_network_->failure());
+  problems_.add_source([this, retried_problem] {
+    return retried_problem("failed to install the CNI plugin: ", extensible_network_->failure());
   });
-  problems_.add_source([this, retried] {
-    return retried("failed to add routes to other nodes: ", routes_ ? routes_->failure() : "");
+  problems_.add_source([this, retried_problem] {
+    return retried_problem("failed to add routes to other nodes: ",
+                           routes_ ? routes_->failure() : "");
   });
 }
 
@@ -314,8 +316,8 @@ void Worker::create_kubelet() {
 Task<void> Worker::kill_pods_on_host_shutdown() {
   if (!kubelet_) co_return;
   auto check_shutdown = [] { return process::host_shutting_down(); };
-  const bool down = co_await env_.blocking->run(std::move(check_shutdown));
-  if (down) co_await kubelet_->kill_pods();
+  const bool shutting_down = co_await env_.blocking->run(std::move(check_shutdown));
+  if (shutting_down) co_await kubelet_->kill_pods();
 }
 
 Task<void> Worker::stop_kubelet() {

@@ -18,10 +18,11 @@ Error field_error(std::string_view field, const std::string& reason) {
 }
 
 Result<std::int64_t> integer_in_range(std::string_view field, const Value& value,
-                                      std::int64_t minimum, std::int64_t limit) {
-  if (value.is_int() && value.as_int() >= minimum && value.as_int() <= limit) return value.as_int();
-  return field_error(
-      field, "expected a number from " + std::to_string(minimum) + " to " + std::to_string(limit));
+                                      std::int64_t minimum, std::int64_t maximum) {
+  if (value.is_int() && value.as_int() >= minimum && value.as_int() <= maximum)
+    return value.as_int();
+  return field_error(field, "expected a number from " + std::to_string(minimum) + " to " +
+                                std::to_string(maximum));
 }
 
 // {"memory.available": "100Mi"} -> "memory.available<100Mi"

@@ -373,9 +373,9 @@ class Kubelet::Impl {
 
   // Allow time for pod CIDR allocation before reporting NotReady, which would taint the node.
   Task<void> await_network() {
-    const auto soon =
+    const auto ready_in_time =
         co_await with_timeout(*env_.clock, kNetworkTimeout, "pod network", network_->wait_ready());
-    if (!soon) {
+    if (!ready_in_time) {
       log::warn("kubelet", "waiting for the pod network",
                 {{"reason", network_->not_ready_reason()}});
       co_await node_.report();
@@ -444,7 +444,7 @@ class Kubelet::Impl {
   }
 
   Task<std::set<std::string>> pods_with_leftovers() {
-    const std::vector<std::string> with_volumes = co_await volumes_.pods_on_disk();
+    const std::vector<std::string> with_volumes = co_await volumes_.pods_with_directories();
     auto list = [&root = options_.root_dir] { return pods_with_terminal_state(root); };
     std::set<std::string> uids = co_await env_.blocking->run(std::move(list));
     uids.insert(with_volumes.begin(), with_volumes.end());

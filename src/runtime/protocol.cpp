@@ -42,7 +42,7 @@ constexpr StepDescription step_descriptions[] = {
     {Step::pin, "failed to pin the namespace"},
     {Step::stdio_owner, "failed to change the owner of standard streams"},
     {Step::exec, "exec"},
-    {Step::join_root, "failed to join the container's namespaces"},
+    {Step::join_container, "failed to join the container's namespaces"},
     {Step::session, "failed to create a session"},
     {Step::make_directory, "failed to create the directory"},
     {Step::tmpfs_root, "failed to create an empty root file system"},

@@ -48,7 +48,7 @@ enum class Step : std::uint16_t {
   pin = 29,             // namespace file, path
   stdio_owner = 30,     // uid
   exec = 31,            // argument count, argument..., variable count, variable...
-  join_root = 32,       // namespaces of the container's first process: flags
+  join_container = 32,  // namespaces of the container's first process: flags
   session = 33,         // a session of its own
   make_directory = 34,  // path, mode
   tmpfs_root = 35,      // path: an empty, read-only root mounted there

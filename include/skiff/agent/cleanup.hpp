@@ -22,6 +22,6 @@ void disable_route_localnet();
 Task<Result<void>> clean_up_node(Env env, std::string data_dir, std::vector<std::string>* report);
 
 // Deletes the IPv4 and IPv6 nftables tables of this name, if they exist. Blocking.
-Result<void> remove_ip_tables(const std::string& name);
+Result<void> remove_ipv4_and_ipv6_tables(const std::string& name);
 
 }  // namespace skiff::agent

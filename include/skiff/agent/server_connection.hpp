@@ -23,8 +23,8 @@ class ServerConnection {
   // one user-facing line.
   Task<Result<void>> open();
   // Runs until `group` is cancelled; this object outlives it. Tunnels may connect to the kubelet
-  // and to `pods`. `identity_changed` is called when identity() may have changed.
-  void start(TaskGroup& group, netlink::Ranges pods, std::function<void()> identity_changed);
+  // and to `pod_cidrs`. `identity_changed` is called when identity() may have changed.
+  void start(TaskGroup& group, netlink::Ranges pod_cidrs, std::function<void()> identity_changed);
 
   const NodeIdentity& identity() const noexcept { return identity_; }
   // Always uses the current server and certificate.
@@ -48,7 +48,7 @@ class ServerConnection {
   std::unique_ptr<client::HttpClient> client_;
   std::map<std::string, std::unique_ptr<membership::TunnelClient>> tunnels_;  // by server
   TaskGroup* group_ = nullptr;
-  netlink::Ranges pods_;
+  netlink::Ranges pod_cidrs_;
   std::function<void()> identity_changed_;
 };
 

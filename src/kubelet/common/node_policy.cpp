@@ -34,12 +34,12 @@ bool is_file_name(std::string_view name) {
 }
 
 bool has_safe_file_names(corev1::Pod pod) {
-  bool all = is_file_name(pod.uid()) && is_file_name(pod.ns()) && is_file_name(pod.name());
+  bool safe = is_file_name(pod.uid()) && is_file_name(pod.ns()) && is_file_name(pod.name());
   for (const auto list : api::container_lists(pod.spec())) {
-    for (const auto container : list) all = all && is_file_name(container.name());
+    for (const auto container : list) safe = safe && is_file_name(container.name());
   }
-  for (const auto volume : pod.spec().volumes()) all = all && is_file_name(volume.name());
-  return all;
+  for (const auto volume : pod.spec().volumes()) safe = safe && is_file_name(volume.name());
+  return safe;
 }
 
 Result<void> check_node_policy(SecurityLevel level, corev1::Pod pod, std::string_view container) {

@@ -18,8 +18,8 @@ void observe_since(const Env& env, TimePoint start_time, const char* name, const
       .observe(std::chrono::duration<double>(env.clock->now() - start_time).count());
 }
 
-void add_to(const Env& env, const char* name, const char* help, Names labels = {},
-            Names values = {}, double amount = 1) {
+void add_to_counter(const Env& env, const char* name, const char* help, Names labels = {},
+                    Names values = {}, double amount = 1) {
   if (env.metrics == nullptr) return;
   env.metrics->counter(name, help, std::move(labels), std::move(values)).add(amount);
 }
@@ -36,9 +36,9 @@ bool has_user_namespace(corev1::Pod pod) {
 }
 
 void count_user_namespace_error(const Env& env, corev1::Pod pod) {
-  add_to(env, "kubelet_started_user_namespaced_pods_errors_total",
-         "Number of errors when starting pods in a user namespace.", {}, {},
-         has_user_namespace(pod) ? 1 : 0);
+  add_to_counter(env, "kubelet_started_user_namespaced_pods_errors_total",
+                 "Number of errors when starting pods in a user namespace.", {}, {},
+                 has_user_namespace(pod) ? 1 : 0);
 }
 
 }  // namespace
@@ -47,11 +47,11 @@ void record_runtime_operation(const Env& env, const char* type, TimePoint start_
                               bool succeeded) {
   observe_since(env, start_time, "kubelet_runtime_operations_duration_seconds",
                 "Duration of container runtime operations in seconds.", {"operation_type"}, {type});
-  add_to(env, "kubelet_runtime_operations_total", "Number of container runtime operations.",
-         {"operation_type"}, {type});
-  add_to(env, "kubelet_runtime_operations_errors_total",
-         "Number of failed container runtime operations.", {"operation_type"}, {type},
-         succeeded ? 0 : 1);
+  add_to_counter(env, "kubelet_runtime_operations_total", "Number of container runtime operations.",
+                 {"operation_type"}, {type});
+  add_to_counter(env, "kubelet_runtime_operations_errors_total",
+                 "Number of failed container runtime operations.", {"operation_type"}, {type},
+                 succeeded ? 0 : 1);
 }
 
 void record_volume_mount(const Env& env, TimePoint start_time, bool succeeded) {
@@ -72,40 +72,42 @@ void record_pod_start(const Env& env, TimePoint start_time) {
 }
 
 void count_started_pod(const Env& env, corev1::Pod pod) {
-  add_to(env, "kubelet_started_pods_total", "Number of pod sandboxes started.");
-  add_to(env, "kubelet_started_user_namespaced_pods_total",
-         "Number of pods started in a user namespace.", {}, {}, has_user_namespace(pod) ? 1 : 0);
+  add_to_counter(env, "kubelet_started_pods_total", "Number of pod sandboxes started.");
+  add_to_counter(env, "kubelet_started_user_namespaced_pods_total",
+                 "Number of pods started in a user namespace.", {}, {},
+                 has_user_namespace(pod) ? 1 : 0);
 }
 
 void count_sandbox_error(const Env& env, corev1::Pod pod) {
-  add_to(env, "kubelet_started_pods_errors_total", "Number of errors when starting pod sandboxes.");
+  add_to_counter(env, "kubelet_started_pods_errors_total",
+                 "Number of errors when starting pod sandboxes.");
   count_user_namespace_error(env, pod);
 }
 
 void count_container_error(const Env& env, corev1::Pod pod, const std::string& name,
                            const std::string& code) {
-  add_to(env, "kubelet_started_containers_errors_total",
-         "Number of errors when starting containers.", {"container_type", "code"},
-         {container_type(pod, name), code});
+  add_to_counter(env, "kubelet_started_containers_errors_total",
+                 "Number of errors when starting containers.", {"container_type", "code"},
+                 {container_type(pod, name), code});
   count_user_namespace_error(env, pod);
 }
 
 void count_started_container(const Env& env, corev1::Pod pod, const std::string& name) {
-  add_to(env, "kubelet_started_containers_total", "Number of containers started.",
-         {"container_type"}, {container_type(pod, name)});
+  add_to_counter(env, "kubelet_started_containers_total", "Number of containers started.",
+                 {"container_type"}, {container_type(pod, name)});
 }
 
 void count_terminated_container(const Env& env, corev1::Pod pod,
                                 const runtime::ContainerStatus& status) {
-  add_to(
+  add_to_counter(
       env, "kubelet_terminated_containers_total", "Number of containers that terminated.",
       {"container_type", "exit_code", "reason"},
       {container_type(pod, status.config.name), std::to_string(status.exit_code), status.reason});
 }
 
 void count_eviction(const Env& env, const std::string& signal) {
-  add_to(env, "kubelet_evictions", "Number of pods evicted under node pressure.",
-         {"eviction_signal"}, {signal});
+  add_to_counter(env, "kubelet_evictions", "Number of pods evicted under node pressure.",
+                 {"eviction_signal"}, {signal});
 }
 
 }  // namespace skiff::kubelet

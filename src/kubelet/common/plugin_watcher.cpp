@@ -23,12 +23,12 @@ std::map<std::string, std::string> sockets_in(const std::string& directory) {
   std::map<std::string, std::string> out;
   std::error_code ec;
   for (const auto& entry : fs::recursive_directory_iterator(directory, ec)) {
-    struct stat now {};
+    struct stat info {};
     const std::string path = entry.path();
     const bool hidden = entry.path().filename().string().starts_with('.');
-    if (hidden || ::lstat(path.c_str(), &now) != 0 || !S_ISSOCK(now.st_mode)) continue;
-    out[path] = std::to_string(now.st_ino) + "/" + std::to_string(now.st_ctim.tv_sec) + "." +
-                std::to_string(now.st_ctim.tv_nsec);
+    if (hidden || ::lstat(path.c_str(), &info) != 0 || !S_ISSOCK(info.st_mode)) continue;
+    out[path] = std::to_string(info.st_ino) + "/" + std::to_string(info.st_ctim.tv_sec) + "." +
+                std::to_string(info.st_ctim.tv_nsec);
   }
   return out;
 }
@@ -67,8 +67,8 @@ Task<TimePoint> PluginWatcher::reconcile() {
   const std::map<std::string, std::string> sockets =
       co_await env_.blocking->run(std::move(list_sockets));
   for (auto it = known_.begin(); it != known_.end();) {
-    const auto now = sockets.find(it->first);
-    if (now != sockets.end() && now->second == it->second.identity) {
+    const auto found = sockets.find(it->first);
+    if (found != sockets.end() && found->second == it->second.identity) {
       ++it;
       continue;
     }

@@ -67,7 +67,7 @@ inline bool is_static_uid(std::string_view uid) {
 }
 
 // "web_default(uid)", as upstream's messages name pods.
-inline std::string pod_label(corev1::Pod pod) {
+inline std::string format_pod(corev1::Pod pod) {
   return pod.name() + "_" + pod.ns() + "(" + pod.uid() + ")";
 }
 

@@ -155,13 +155,13 @@ Task<void> DeviceManager::list_and_watch(std::string name, std::uint64_t registr
     if (!message || !*message) break;
     const auto fields = Fields::read(**message);
     if (!fields) break;
-    std::map<std::string, bool> now;
+    std::map<std::string, bool> listed;
     for (const std::string_view one : fields->items(1)) {
       const auto device = Fields::read(one);
-      if (device) now[device->text(1)] = device->text(2) == "Healthy";
+      if (device) listed[device->text(1)] = device->text(2) == "Healthy";
     }
-    if (now == resource.devices) continue;
-    resource.devices = std::move(now);
+    if (listed == resource.devices) continue;
+    resource.devices = std::move(listed);
     if (changed_) changed_();
   }
   log::warn("kubelet", "device plugin disconnected; its devices are no longer allocatable",

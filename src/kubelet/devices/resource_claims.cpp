@@ -98,10 +98,10 @@ Task<Result<void>> DraManager::add(Plugin driver) {
               {{"driver", driver.name}, {"socket", driver.endpoint}});
     co_return Result<void>();
   }
-  std::string offers;
+  std::string offered_versions;
   for (const std::string& version : driver.versions)
-    offers += (offers.empty() ? "" : " ") + version;
-  co_return Error{Code::invalid, "none of services supported by the plugin ([" + offers +
+    offered_versions += (offered_versions.empty() ? "" : " ") + version;
+  co_return Error{Code::invalid, "none of services supported by the plugin ([" + offered_versions +
                                      "]) are supported by the kubelet ([v1.DRAPlugin "
                                      "v1beta1.DRAPlugin])"};
 }

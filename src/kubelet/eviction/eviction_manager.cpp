@@ -28,7 +28,7 @@ std::uint64_t used_percent(const DiskUsage& disk) {
 std::string empty_dirs_of(const Options& options, corev1::Pod pod) {
   return volume_directory(options.root_dir, pod.uid(), VolumeType::empty_dir);
 }
-std::string logs_of(const Options& options, corev1::Pod pod) {
+std::string pod_log_directory(const Options& options, corev1::Pod pod) {
   return options.log_dir + "/" + log_directory_name(pod) + "/";
 }
 std::string directory_of(const Options& options, corev1::Pod pod) {
@@ -102,10 +102,10 @@ Task<void> EvictionManager::synchronize() {
   };
   // Deleted volumes are kept only for undo, so they are purged before anything else.
   const auto low_on_disk = [&] {
-    const auto on_disk = [](const ThresholdBreach& b) { return b.on_pod_disk; };
+    const auto is_pod_disk_breach = [](const ThresholdBreach& b) { return b.on_pod_disk; };
     return (over_high_threshold() && !signals.separate_image_disk) ||
-           std::ranges::any_of(thresholds_met(hard_, signals), on_disk) ||
-           std::ranges::any_of(thresholds_met(soft_, signals), on_disk);
+           std::ranges::any_of(thresholds_met(hard_, signals), is_pod_disk_breach) ||
+           std::ranges::any_of(thresholds_met(soft_, signals), is_pod_disk_breach);
   };
   while (low_on_disk()) {
     const bool purged = co_await local_volumes_.purge_oldest();
@@ -156,7 +156,8 @@ Task<void> EvictionManager::enforce_storage_limits() {
   for (const auto& worker : workers) {
     const PodPtr pod = worker->pod();
     if (!worker->has_running_containers() || !has_storage_limits(*pod)) continue;
-    auto measure = [pod, volumes = empty_dirs_of(options_, *pod), logs = logs_of(options_, *pod),
+    auto measure = [pod, volumes = empty_dirs_of(options_, *pod),
+                    logs = pod_log_directory(options_, *pod),
                     directory = directory_of(options_, *pod)]() -> Result<PodStorageUsage> {
       return measure_pod_storage(*pod, directory, volumes, logs);
     };
@@ -189,7 +190,7 @@ Task<void> EvictionManager::report_conditions(const std::vector<ThresholdBreach>
 
 // Measures a pod's disk usage outside its containers' writable layers.
 Task<sys::TreeUsage> EvictionManager::directory_usage(PodPtr pod) {
-  auto measure = [volumes = empty_dirs_of(options_, *pod), logs = logs_of(options_, *pod),
+  auto measure = [volumes = empty_dirs_of(options_, *pod), logs = pod_log_directory(options_, *pod),
                   directory = directory_of(options_, *pod)]() -> Result<sys::TreeUsage> {
     const sys::TreeUsage a = sys::tree_usage(volumes);
     const sys::TreeUsage b = sys::tree_usage(logs);

@@ -72,7 +72,7 @@ Task<runtime::Keyring> CredentialProviders::credentials(PodPtr pod, std::string 
       log::error("kubelet", "image credential provider failed",
                  {{"provider", provider.name},
                   {"image", image},
-                  {"pod", pod_label(*pod)},
+                  {"pod", format_pod(*pod)},
                   {"error", keys.error()}});
     }
   }

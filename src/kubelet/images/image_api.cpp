@@ -15,11 +15,11 @@ constexpr std::size_t kChunkBytes = 1U << 20U;
 
 // Empty at the end.
 Result<std::string> read_chunk(int fd, off_t from) {
-  std::string piece(kChunkBytes, '\0');
-  const ssize_t n = ::pread(fd, piece.data(), piece.size(), from);
+  std::string chunk(kChunkBytes, '\0');
+  const ssize_t n = ::pread(fd, chunk.data(), chunk.size(), from);
   if (n < 0) return errno_error(errno, "failed to read a layer");
-  piece.resize(static_cast<std::size_t>(n));
-  return piece;
+  chunk.resize(static_cast<std::size_t>(n));
+  return chunk;
 }
 
 http::Response json(const api::Value& value) {
@@ -82,15 +82,15 @@ Task<void> send_layer(BlockingPool* blocking, runtime::ImageService* images, htt
   if (!co_await exchange->start(std::move(head))) co_return;
   for (;;) {
     auto read = [fd = file.get(), from] { return read_chunk(fd, from); };
-    auto piece = co_await blocking->run(std::move(read));
-    if (!piece) {
+    auto chunk = co_await blocking->run(std::move(read));
+    if (!chunk) {
       exchange->abort();
       co_return;
     }
-    if (piece->empty()) co_return;
-    from += static_cast<off_t>(piece->size());
+    if (chunk->empty()) co_return;
+    from += static_cast<off_t>(chunk->size());
     http::Buffers body;
-    body.emplace_back(std::move(*piece));
+    body.emplace_back(std::move(*chunk));
     const Result<void> sent = co_await exchange->write(std::move(body));
     if (!sent) co_return;
   }

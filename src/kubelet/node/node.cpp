@@ -60,16 +60,17 @@ std::string in_kibibytes(std::int64_t bytes) { return std::to_string(bytes / 102
 // Returns `capacity` minus reservations and the eviction threshold.
 std::string allocatable_of(const std::string& capacity, const Options& options,
                            const std::string& resource) {
-  auto left = *Quantity::parse(capacity);
+  auto remaining = *Quantity::parse(capacity);
   const auto reserved = options.reserved.find(resource);
-  if (reserved != options.reserved.end()) left = left - *Quantity::parse(reserved->second);
+  if (reserved != options.reserved.end())
+    remaining = remaining - *Quantity::parse(reserved->second);
   const auto thresholds = parse_thresholds(options.eviction_hard);
   for (const Threshold& t : thresholds ? *thresholds : std::vector<Threshold>()) {
     if (resource != "memory" || t.signal != "memory.available" || t.fraction > 0) continue;
-    left = left - *Quantity::parse(std::to_string(t.quantity));
+    remaining = remaining - *Quantity::parse(std::to_string(t.quantity));
   }
-  if (left.negative()) return "0";
-  return resource == "memory" ? in_kibibytes(left.value()) : left.to_string();
+  if (remaining.negative()) return "0";
+  return resource == "memory" ? in_kibibytes(remaining.value()) : remaining.to_string();
 }
 
 // Happens after a suspend or network partition. Pods are evicted unless the status is updated.

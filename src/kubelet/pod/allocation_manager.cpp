@@ -54,13 +54,13 @@ AllocationManager::Fit AllocationManager::check_fit(const std::string& uid,
 
 void AllocationManager::reserve_resources(const std::string& uid, const ResourceAmounts& amounts) {
   ResourceAmounts& allocated = allocated_[uid];
-  const bool less =
+  const bool shrinks =
       amounts.cpu_milli < allocated.cpu_milli || amounts.memory_bytes < allocated.memory_bytes;
   total_.cpu_milli += amounts.cpu_milli - allocated.cpu_milli;
   total_.memory_bytes += amounts.memory_bytes - allocated.memory_bytes;
   allocated = amounts;
   waiting_.erase(uid);
-  if (less) notify_waiters();
+  if (shrinks) notify_waiters();
 }
 
 bool AllocationManager::reserve_ports(const std::string& uid, corev1::Pod pod) {
@@ -114,7 +114,7 @@ void AllocationManager::wait_for_capacity(const std::string& uid, std::int64_t p
   const auto [waiter, added] = waiting_.try_emplace(uid);
   waiter->second.priority = priority;
   waiter->second.guaranteed = guaranteed;
-  if (added) waiter->second.since = ++arrivals_;
+  if (added) waiter->second.arrival = ++arrivals_;
 }
 
 void AllocationManager::notify_waiters() {
@@ -123,7 +123,7 @@ void AllocationManager::notify_waiters() {
   std::sort(order.begin(), order.end(), [](const auto& a, const auto& b) {
     if (a.second.priority != b.second.priority) return a.second.priority > b.second.priority;
     if (a.second.guaranteed != b.second.guaranteed) return a.second.guaranteed;
-    return a.second.since < b.second.since;
+    return a.second.arrival < b.second.arrival;
   });
   // A granted resize may free other resources, which later waiters see in the same pass.
   notifying_ = true;

@@ -1,4 +1,4 @@
-// The allocation manager: tracks the CPU and memory allocated to this node's pods and checks
+// The allocation manager: tracks the CPU, memory and host ports of this node's pods, and checks
 // whether more fits.
 #pragma once
 
@@ -41,7 +41,7 @@ class AllocationManager {
   struct Waiter {
     std::int64_t priority = 0;
     bool guaranteed = false;
-    std::uint64_t since = 0;
+    std::uint64_t arrival = 0;
   };
   void notify_waiters();
 

@@ -100,7 +100,7 @@ std::optional<TimePoint> ContainerStarter::update_back_off(corev1::Container con
     loop.until = now + delay - std::clamp<Duration>(ago, Duration(0), delay);
     ++loop.exits;
     if (delay > Duration(0)) {
-      const std::string label = pod_label(*pod_);
+      const std::string label = format_pod(*pod_);
       waiting_[name] = {"CrashLoopBackOff",
                         fmt::format("back-off {} restarting failed container={} pod={}",
                                     format_seconds(delay), name, label)};
@@ -114,8 +114,8 @@ std::optional<TimePoint> ContainerStarter::update_back_off(corev1::Container con
 
 Task<std::optional<PullOutcome>> ContainerStarter::pull(std::string name) {
   Task<bool> checking = ctx_.puller.would_pull(pod_.ptr(), name);
-  const bool slow = co_await std::move(checking);
-  if (slow) pod_.publish_status();
+  const bool needs_pull = co_await std::move(checking);
+  if (needs_pull) pod_.publish_status();
   Task<PullOutcome> pulling = ctx_.puller.ensure(pod_.ptr(), name);
   co_return co_await race_for(std::move(pulling), pod_.wait_stopping());
 }

@@ -38,7 +38,7 @@ struct Context {
   const std::map<std::string, std::string>& allocatable;
   AllocationManager& allocations;
   const PressureSet& pressures;
-  DeviceManager* devices = nullptr;  // null: no device plugins
+  DeviceManager* devices = nullptr;  // may be null
   DraManager* claims = nullptr;
 
   EnvironmentSources sources(const std::string& pod_ip, const std::string& second_pod_ip) const {

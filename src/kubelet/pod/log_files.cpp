@@ -12,7 +12,7 @@ namespace fs = std::filesystem;
 
 constexpr std::size_t kMaxFileName = 255;
 
-std::string owned_logs(const std::string& root_dir) { return root_dir + "/pod-logs"; }
+std::string log_records_directory(const std::string& root_dir) { return root_dir + "/pod-logs"; }
 
 // Returns /var/log/containers for /var/log/pods.
 fs::path container_links_directory(const fs::path& pods_dir) {
@@ -38,7 +38,7 @@ void remove_links_to(const fs::path& pods_dir, const std::string& prefix) {
 
 Result<void> create_pod_logs(const Options& options, const std::string& name) {
   const fs::path directory = fs::path(options.log_dir) / name;
-  SKIFF_CHECK(make_symlink(directory, fs::path(owned_logs(options.root_dir)) / name));
+  SKIFF_CHECK(make_symlink(directory, fs::path(log_records_directory(options.root_dir)) / name));
   std::error_code ec;
   fs::create_directories(directory, ec);
   if (ec) return errno_error(ec.value(), "failed to create " + directory.string());
@@ -67,7 +67,7 @@ void remove_container_log(const Options& options, const runtime::ContainerStatus
 void remove_pod_logs(const std::string& root_dir,
                      const std::function<bool(const std::string& uid)>& selected) {
   std::error_code ec;
-  for (const auto& record : fs::directory_iterator(owned_logs(root_dir), ec)) {
+  for (const auto& record : fs::directory_iterator(log_records_directory(root_dir), ec)) {
     const std::string name = record.path().filename();
     if (!selected(name.substr(name.rfind('_') + 1))) continue;
     const fs::path directory = fs::read_symlink(record, ec);

@@ -137,7 +137,7 @@ void PodResize::allocate() {
   PodRequirements requested = requirements_in_spec(desired_->spec());
   const bool resized = requested != *allocated_;
   const std::string& uid = desired_->uid();
-  const std::string was_pending = std::exchange(status_.pending_reason, "");
+  const std::string previous_pending_reason = std::exchange(status_.pending_reason, "");
   status_.pending_message.clear();
   if (resized && !admitted_) {
     // Pod admission checks whether the previous allocation fits.
@@ -170,7 +170,7 @@ void PodResize::allocate() {
     ctx_.allocations.wait_for_capacity(uid, desired_->spec().priority(),
                                        api::qos_class(*desired_) == "Guaranteed");
   }
-  if (was_pending != status_.pending_reason) {
+  if (previous_pending_reason != status_.pending_reason) {
     record_event("Warning", infeasible ? "ResizeInfeasible" : "ResizeDeferred",
                  "Pod resize " + status_.pending_reason, fit.message);
   }
@@ -196,9 +196,10 @@ Task<Result<void>> PodResize::check_memory_in_use(std::vector<std::string> names
     if (entry == usages.end()) continue;  // it has exited
     SKIFF_CO_CHECK(check_memory_limit("container \"" + name + "\"", desired, entry->usage));
   }
-  const auto now = ctx_.runtime.sandbox_status(sandbox);
+  const auto sandbox_status = ctx_.runtime.sandbox_status(sandbox);
   const runtime::Resources desired = pod_resources(*pod_);
-  if (!now || !lowers_memory_limit(now->config.resources, desired)) co_return Result<void>();
+  if (!sandbox_status || !lowers_memory_limit(sandbox_status->config.resources, desired))
+    co_return Result<void>();
   SKIFF_CO_TRY(const runtime::Usage usage, co_await ctx_.runtime.sandbox_stats(sandbox));
   co_return check_memory_limit("pod", desired, usage);
 }
@@ -207,9 +208,9 @@ Task<Result<void>> PodResize::check_memory_in_use(std::vector<std::string> names
 Task<Result<void>> PodResize::update_cgroups(runtime::Resources pod_limits,
                                              std::vector<std::string> names) {
   const std::string sandbox = sandbox_.id();
-  const auto now = ctx_.runtime.sandbox_status(sandbox);
-  if (!now) co_return now.error();
-  const runtime::Resources interim = max_limits(now->config.resources, pod_limits);
+  const auto sandbox_status = ctx_.runtime.sandbox_status(sandbox);
+  if (!sandbox_status) co_return sandbox_status.error();
+  const runtime::Resources interim = max_limits(sandbox_status->config.resources, pod_limits);
   SKIFF_CO_CHECK(co_await ctx_.runtime.update_sandbox_resources(sandbox, interim));
   for (const std::string& name : names) {
     const PodPtr pod = pod_.ptr();

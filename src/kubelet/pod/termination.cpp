@@ -94,8 +94,8 @@ Task<void> PodWorker::remove_from_node() {
   // Wait until CSI volumes are unmounted, so that no other pod gets them earlier.
   const TimePoint give_up = clock.now() + 1min;
   while (!co_await clean_up()) {
-    const bool devices = ctx_.claims != nullptr && ctx_.claims->has_prepared_claims(uid);
-    if (clock.now() >= give_up && !devices && !ctx_.volumes.has_csi_volumes(uid)) break;
+    const bool has_claims = ctx_.claims != nullptr && ctx_.claims->has_prepared_claims(uid);
+    if (clock.now() >= give_up && !has_claims && !ctx_.volumes.has_csi_volumes(uid)) break;
     co_await clock.sleep_for(1s);
   }
   co_await sandbox_.remove_with_containers();

@@ -34,8 +34,8 @@ void add_device_health(const Context& ctx, const PodPtr& pod, StatusInput& input
     Value all = Value::array();
     if (ctx.claims != nullptr) all = ctx.claims->health(*pod, container);
     if (ctx.devices != nullptr) {
-      const Value of_plugins = ctx.devices->health(pod->uid(), container.name());
-      for (const Value& resource : of_plugins.items()) all.push_back(resource);
+      const Value plugin_health = ctx.devices->health(pod->uid(), container.name());
+      for (const Value& resource : plugin_health.items()) all.push_back(resource);
     }
     if (!all.empty()) input.device_health.emplace(container.name(), std::move(all));
   }

@@ -24,7 +24,7 @@ Task<Result<void>> connect(Socket* socket, std::string host, std::uint16_t port)
   const asio::ip::tcp::endpoint target(address, port);
   co_await socket->async_connect(target, asio::redirect_error(asio::use_awaitable, ec));
   if (!ec) co_return Result<void>();
-  co_return unavailable("dial tcp " + host_port(host, port) +
+  co_return unavailable("dial tcp " + join_host_port(host, port) +
                         ": connect: " + lower_first(ec.message()));
 }
 
@@ -57,7 +57,7 @@ Task<Result<void>> connect_and_close(std::string host, std::uint16_t port) {
 
 }  // namespace
 
-std::string host_port(const std::string& host, std::int64_t port) {
+std::string join_host_port(const std::string& host, std::int64_t port) {
   const bool v6 = host.find(':') != std::string::npos;
   return (v6 ? "[" + host + "]" : host) + ":" + std::to_string(port);
 }
@@ -69,7 +69,8 @@ Result<http::ClientRequest> http_request(api::corev1::HTTPGetAction action,
   const std::string& host = action.host().empty() ? address : action.host();
   http::ClientRequest request;
   request.url = (action.scheme() == api::corev1::URIScheme::kHTTPS ? "https://" : "http://") +
-                host_port(host, port) + (action.path().starts_with('/') ? "" : "/") + action.path();
+                join_host_port(host, port) + (action.path().starts_with('/') ? "" : "/") +
+                action.path();
   request.max_body = 10 << 10;
   for (const auto header : action.http_headers())
     request.headers.set(header.name(), header.value());
@@ -82,7 +83,7 @@ Task<Result<void>> check_tcp(Clock* clock, api::corev1::TCPSocketAction action,
                              Duration timeout) {
   SKIFF_CO_TRY(const std::int64_t port, port_of(action.port(), container));
   const std::string host = action.host().empty() ? address : action.host();
-  std::string what = "dial tcp " + host_port(host, port);
+  std::string what = "dial tcp " + join_host_port(host, port);
   Task<Result<void>> attempt = connect_and_close(host, static_cast<std::uint16_t>(port));
   co_return co_await with_timeout<void>(*clock, timeout, std::move(what), std::move(attempt));
 }
@@ -91,7 +92,7 @@ Task<Result<void>> check_grpc_health(std::string host, std::uint16_t port, std::
   Socket socket(co_await asio::this_coro::executor);
   SKIFF_CO_CHECK(co_await connect(&socket, host, port));
   grpc::CallHeaders headers;
-  headers.authority = host_port(host, port);
+  headers.authority = join_host_port(host, port);
   headers.user_agent = "kube-probe/" + api::release().text();
   auto calling =
       grpc::call_over_tcp(std::move(socket), std::move(headers), "/grpc.health.v1.Health/Check",

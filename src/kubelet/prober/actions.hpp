@@ -11,7 +11,7 @@
 namespace skiff::kubelet {
 
 // "10.0.0.1:80", "[fd00::1]:80".
-std::string host_port(const std::string& host, std::int64_t port);
+std::string join_host_port(const std::string& host, std::int64_t port);
 
 // In these two, `container` resolves a named port, and `address` is the default host.
 Result<http::ClientRequest> http_request(api::corev1::HTTPGetAction action,

@@ -186,7 +186,7 @@ Task<Result<void>> Prober::probe_grpc(const ProbeTarget* target, api::corev1::GR
   const auto port = static_cast<std::uint16_t>(action.port());
   const std::string& host = target->address;
   Task<Result<void>> attempt = check_grpc_health(host, port, action.service());
-  std::string what = "health rpc of " + host_port(host, port);
+  std::string what = "health rpc of " + join_host_port(host, port);
   co_return co_await with_timeout<void>(*env_.clock, timeout, std::move(what), std::move(attempt));
 }
 

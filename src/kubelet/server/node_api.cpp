@@ -260,8 +260,8 @@ Task<void> NodeApi::container_log(http::Request request, http::Exchange& exchang
   if (!co_await exchange.start(std::move(head))) co_return;
   runtime::Runtime* runtime = &runtime_;
   auto running = [runtime, id = status->id] {
-    const auto now = runtime->container_status(id);
-    return now && now->state != runtime::ContainerState::exited;
+    const auto current = runtime->container_status(id);
+    return current && current->state != runtime::ContainerState::exited;
   };
   http::Exchange* out = &exchange;
   auto write = [out](std::string text) -> Task<bool> {

@@ -37,8 +37,9 @@ std::string directory_listing(int directory) {
   std::error_code ec;
   const std::string path = "/proc/self/fd/" + std::to_string(directory);
   for (const auto& entry : std::filesystem::directory_iterator(path, ec)) {
-    const bool nested = std::filesystem::is_directory(entry.symlink_status(ec));
-    names.insert(http::percent_encode(entry.path().filename().string()) + (nested ? "/" : ""));
+    const bool is_subdirectory = std::filesystem::is_directory(entry.symlink_status(ec));
+    names.insert(http::percent_encode(entry.path().filename().string()) +
+                 (is_subdirectory ? "/" : ""));
   }
   std::string out = "<!doctype html>\n<pre>\n";
   for (const std::string& name : names) out += "<a href=\"" + name + "\">" + name + "</a>\n";

@@ -38,7 +38,7 @@ constexpr std::string_view kForwardVersions[] = {"portforward.k8s.io"};
 
 // Accepts a SPDY upgrade. Returns the connection and sets `chosen` to the negotiated protocol.
 Task<Result<http::ByteStream*>> accept_spdy(http::Request request, http::Exchange* exchange,
-                                            std::span<const std::string_view> known,
+                                            std::span<const std::string_view> supported,
                                             std::string* chosen) {
   const auto offers = http::offers_of(request.headers, kVersionHeader);
   if (request.headers.get("Upgrade") != kSpdy) {
@@ -48,10 +48,10 @@ Task<Result<http::ByteStream*>> accept_spdy(http::Request request, http::Exchang
     co_return Error{Code::bad_request, "unable to upgrade: header " + std::string(kVersionHeader) +
                                            " does not exist in request"};
   }
-  const auto is_known = [&](const std::string& offer) {
-    return std::find(known.begin(), known.end(), offer) != known.end();
+  const auto is_supported = [&](const std::string& offer) {
+    return std::find(supported.begin(), supported.end(), offer) != supported.end();
   };
-  const auto offer = std::find_if(offers.begin(), offers.end(), is_known);
+  const auto offer = std::find_if(offers.begin(), offers.end(), is_supported);
   if (offer == offers.end()) {
     co_return Error{Code::forbidden,
                     "unable to upgrade: unable to negotiate protocol: client supports [" +
@@ -95,8 +95,8 @@ Task<Result<RemoteChannels>> accept_websocket_channels(Env env, http::Request re
   }
   // Clients treat the first message on any channel as the sign that the stream is established.
   const Role first = options.out ? Role::out : options.err ? Role::err : Role::status;
-  const Result<void> reported = co_await channels.link->write(*channels.of(first), std::string());
-  if (!reported) co_return reported.error();
+  const Result<void> sent = co_await channels.link->write(*channels.of(first), std::string());
+  if (!sent) co_return sent.error();
   co_return channels;
 }
 

@@ -81,7 +81,7 @@ Result<runtime::SecurityContext> security_context(corev1::Pod pod, corev1::Conta
   if (container_context.has_run_as_non_root() ? container_context.run_as_non_root()
                                               : pod_context.run_as_non_root()) {
     const std::string subject =
-        "(pod: \"" + pod_label(pod) + "\", container: " + container.name() + ")";
+        "(pod: \"" + format_pod(pod) + "\", container: " + container.name() + ")";
     SKIFF_CHECK(check_non_root(s, image.config.user, subject));
   }
   return s;

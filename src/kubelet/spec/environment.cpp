@@ -210,14 +210,14 @@ Result<std::string> downward_field(corev1::Pod pod, const std::string& path,
   if (path == "metadata.annotations") return map_text(pod.annotations());
   if (path == "spec.nodeName") return pod.spec().node_name();
   if (path == "spec.serviceAccountName") return pod.spec().service_account_name();
-  const auto both = [](const std::string& first, const std::string& second) {
+  const auto join_ips = [](const std::string& first, const std::string& second) {
     return first + (second.empty() ? "" : "," + second);
   };
-  const std::string host_ips = both(sources.host_ip, sources.second_host_ip);
+  const std::string host_ips = join_ips(sources.host_ip, sources.second_host_ip);
   const bool host = pod.spec().host_network();
   if (path == "status.podIP") return host ? sources.host_ip : sources.pod_ip;
   if (path == "status.podIPs") {
-    return host ? host_ips : both(sources.pod_ip, sources.second_pod_ip);
+    return host ? host_ips : join_ips(sources.pod_ip, sources.second_pod_ip);
   }
   if (path == "status.hostIP") return sources.host_ip;
   if (path == "status.hostIPs") return host_ips;
@@ -239,23 +239,25 @@ Result<std::string> downward_resource(corev1::Pod pod, const std::string& contai
   if (!c.is_set()) return invalid("container " + name + " not found");
   const std::size_t dot = resource.find('.');
   const std::string kind = resource.substr(0, dot);
-  const std::string what = dot == std::string::npos ? "" : resource.substr(dot + 1);
-  if ((kind != "limits" && kind != "requests") || what.empty()) {
+  const std::string resource_name = dot == std::string::npos ? "" : resource.substr(dot + 1);
+  if ((kind != "limits" && kind != "requests") || resource_name.empty()) {
     return invalid("unsupported container resource : " + resource);
   }
   std::string text =
-      (kind == "limits" ? c.resources().limits() : c.resources().requests())[what].as_string();
-  if (text.empty() && kind == "limits") text = pod.spec().resources().limits()[what].as_string();
+      (kind == "limits" ? c.resources().limits() : c.resources().requests())[resource_name]
+          .as_string();
+  if (text.empty() && kind == "limits")
+    text = pod.spec().resources().limits()[resource_name].as_string();
   if (text.empty() && kind == "limits") {
-    const auto it = sources.node_allocatable.find(what);
+    const auto it = sources.node_allocatable.find(resource_name);
     if (it != sources.node_allocatable.end()) text = it->second;
   }
   SKIFF_TRY(const auto quantity, api::Quantity::parse(text.empty() ? "0" : text));
   const std::string& given = reference.divisor().as_string();
   SKIFF_TRY(const auto divisor, api::Quantity::parse(given.empty() || given == "0" ? "1" : given));
-  const std::int64_t by = std::max<std::int64_t>(1, divisor.milli_value());
-  if (what == "cpu") {
-    return std::to_string((quantity.milli_value() + by - 1) / by);
+  const std::int64_t milli_divisor = std::max<std::int64_t>(1, divisor.milli_value());
+  if (resource_name == "cpu") {
+    return std::to_string((quantity.milli_value() + milli_divisor - 1) / milli_divisor);
   }
   const std::int64_t unit = std::max<std::int64_t>(1, divisor.value());
   return std::to_string((quantity.value() + unit - 1) / unit);

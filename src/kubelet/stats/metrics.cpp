@@ -181,13 +181,13 @@ Task<std::string> StatsProvider::cadvisor_metrics() {
     out.add({"container_fs_usage_bytes", "Size of the writable layer in bytes."}, labels,
             to_double(c.writable_layer_bytes), c.usage.at);
     if (status->started_at) out.add(kStartTime, labels, in_seconds(*status->started_at));
-    const runtime::Resources& limits = status->config.resources;
-    out.add({"container_spec_cpu_shares", "CPU shares."}, labels, to_double(limits.cpu_shares));
+    const runtime::Resources& resources = status->config.resources;
+    out.add({"container_spec_cpu_shares", "CPU shares."}, labels, to_double(resources.cpu_shares));
     out.add({"container_spec_cpu_period", "CPU limit period in microseconds."}, labels,
-            to_double(limits.cpu_period_us));
-    if (limits.cpu_quota_us <= 0) continue;
+            to_double(resources.cpu_period_us));
+    if (resources.cpu_quota_us <= 0) continue;
     out.add({"container_spec_cpu_quota", "CPU time per period in microseconds."}, labels,
-            static_cast<double>(limits.cpu_quota_us));
+            static_cast<double>(resources.cpu_quota_us));
   }
   const NodeUsage node = co_await env_.blocking->run(read_node_usage);
   out.add({"machine_memory_bytes", "Installed memory in bytes."}, {}, to_double(node.memory_total));

@@ -74,8 +74,8 @@ StatsProvider::StatsProvider(Env env, const Options& options, runtime::Runtime& 
       pods_(std::move(pods)),
       started_at_(env.clock->wall()) {}
 
-std::uint64_t StatsProvider::rate_of(const std::string& key, WallTime at,
-                                     std::uint64_t cpu_nanoseconds) {
+std::uint64_t StatsProvider::update_cpu_rate(const std::string& key, WallTime at,
+                                             std::uint64_t cpu_nanoseconds) {
   Sample& last = samples_[key];
   const auto elapsed_ms =
       std::chrono::duration_cast<std::chrono::milliseconds>(at - last.at).count();
@@ -93,7 +93,7 @@ std::uint64_t StatsProvider::rate_of(const std::string& key, WallTime at,
 void StatsProvider::set_cpu_stats(api::Editor<statsapi::CPUStats> out, const std::string& key,
                                   WallTime at, std::uint64_t cpu_nanoseconds) {
   out.set_time(format_time(at))
-      .set_usage_nano_cores(rate_of(key, at, cpu_nanoseconds))
+      .set_usage_nano_cores(update_cpu_rate(key, at, cpu_nanoseconds))
       .set_usage_core_nano_seconds(cpu_nanoseconds);
 }
 

@@ -41,7 +41,7 @@ class StatsProvider {
     std::uint64_t rate = 0;  // nanoseconds a second, as last measured
   };
   // Returns the CPU usage rate since the previous sample of `key`.
-  std::uint64_t rate_of(const std::string& key, WallTime at, std::uint64_t cpu_nanoseconds);
+  std::uint64_t update_cpu_rate(const std::string& key, WallTime at, std::uint64_t cpu_nanoseconds);
   void set_cpu_stats(api::Editor<statsapi::CPUStats> out, const std::string& key, WallTime at,
                      std::uint64_t cpu_nanoseconds);
   // The node's CPU and memory usage. It is that of `host`, except on a node of a local cluster.

@@ -41,7 +41,7 @@ Task<void> CsiDrivers::update_allocatable(std::string name) {
 // KEP-4876. The CSIDriver objects are watched only once a driver has registered.
 Task<void> CsiDrivers::run(TaskGroup* group) {
   while (drivers_.empty()) co_await changed_.wait();
-  objects_.add_handler([this](const auto&, const auto&) { changed_.notify_all(); });
+  csi_driver_objects_.add_handler([this](const auto&, const auto&) { changed_.notify_all(); });
   informer_.start(*group);
   group->spawn("CSI driver publication", retry_publication());
   std::map<std::string, TimePoint> updated;
@@ -50,7 +50,7 @@ Task<void> CsiDrivers::run(TaskGroup* group) {
     std::string due;
     std::erase_if(updated, [this](const auto& entry) { return !drivers_.contains(entry.first); });
     for (const auto& [name, driver] : drivers_) {
-      const auto object = objects_.get("", name);
+      const auto object = csi_driver_objects_.get("", name);
       if (!object) continue;
       const std::int64_t period = object->spec().node_allocatable_update_period_seconds();
       const TimePoint at =
@@ -148,11 +148,11 @@ Task<Result<void>> CsiDrivers::label_node(const std::string* name, const CsiNode
   const api::NamespacedName node_key{"", options_.node_name};
   SKIFF_CO_TRY(const auto node, co_await nodes.get(node_key));
   auto ids = api::parse_json(node->annotations()[kNodeIds]);
-  Value all = ids && ids->is_object() ? std::move(*ids) : Value::object();
-  all.set(*name, info->node_id);
+  Value node_ids = ids && ids->is_object() ? std::move(*ids) : Value::object();
+  node_ids.set(*name, info->node_id);
   Document<corev1::Node> patch;
   const auto metadata = patch.edit().metadata();
-  metadata.annotations().set(kNodeIds, api::to_json(all));
+  metadata.annotations().set(kNodeIds, api::to_json(node_ids));
   for (const auto& [key, value] : info->topology) metadata.labels().set(key, value);
   auto patching = nodes.patch(node_key, api::PatchType::merge, std::move(patch));
   const auto written = co_await std::move(patching);

@@ -468,21 +468,21 @@ Task<Result<void>> CsiVolumes::defer_unstage(CsiCheckpoint checkpoint) {
   auto write = [&] { return write_csi_checkpoint(options_.root_dir, checkpoint); };
   SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(write)));
   if (!checkpoint.attachment.empty()) in_use_.emplace(checkpoint.uid, checkpoint.key());
-  unstaging_.insert(checkpoint.uid);
+  deferred_unstages_.insert(checkpoint.uid);
   deferred_.notify_all();
   co_return Result<void>();
 }
 
 Task<void> CsiVolumes::run() {
   for (int failures = 0;; ++failures) {
-    for (; unstaging_.empty(); failures = 0) co_await deferred_.wait();
+    for (; deferred_unstages_.empty(); failures = 0) co_await deferred_.wait();
     co_await env_.clock->sleep_for(set_up_retry_delay(failures));
-    const std::set<std::string> owners = std::exchange(unstaging_, {});
+    const std::set<std::string> owners = std::exchange(deferred_unstages_, {});
     for (const std::string& owner : owners) {
       const Result<void> done = co_await unpublish_all(owner);
       if (done) continue;
       log::warn("kubelet", "failed to unstage a CSI volume", {{"error", done.error()}});
-      unstaging_.insert(owner);
+      deferred_unstages_.insert(owner);
     }
   }
 }
@@ -522,15 +522,15 @@ Task<Result<void>> CsiVolumes::unmount(MountPtr mount) {
   auto scan = [root = options_.root_dir, checkpoint] {
     return csi_volume_used_by_others(root, checkpoint);
   };
-  bool others = co_await env_.blocking->run(std::move(scan));
-  if (!checkpoint.staging.empty() && !others) {
+  bool stays_staged = co_await env_.blocking->run(std::move(scan));
+  if (!checkpoint.staging.empty() && !stays_staged) {
     const Result<void> unstaged = co_await driver->unstage(checkpoint.handle, checkpoint.staging);
     if (!unstaged && !published) co_return unstaged;
     if (!unstaged) SKIFF_CO_CHECK(co_await defer_unstage(checkpoint));
-    others = !unstaged;
+    stays_staged = !unstaged;
   }
-  auto remove = [root = options_.root_dir, checkpoint, others] {
-    return remove_csi_checkpoint(root, checkpoint, !others);
+  auto remove = [root = options_.root_dir, checkpoint, stays_staged] {
+    return remove_csi_checkpoint(root, checkpoint, !stays_staged);
   };
   co_return co_await env_.blocking->run(std::move(remove));
 }

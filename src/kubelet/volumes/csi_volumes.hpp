@@ -56,7 +56,7 @@ class CsiDrivers {
   std::map<std::string, std::shared_ptr<CsiDriver>> drivers_;
   std::map<std::string, CsiNodeInfo> unpublished_;  // registered while no server was reachable
   client::Informer informer_;
-  client::TypedInformer<api::storagev1::CSIDriver> objects_{informer_};
+  client::TypedInformer<api::storagev1::CSIDriver> csi_driver_objects_{informer_};
   Signal changed_;
 };
 
@@ -133,8 +133,8 @@ class CsiVolumes {
   std::map<std::string, MountPtr> mounted_;  // by pod uid and volume name
   // Pod UID and "DRIVER^HANDLE", from when the pod starts to wait for the attachment.
   std::set<std::pair<std::string, std::string>> in_use_;
-  KeyedMutex busy_{env_.executor};   // a volume has at most one call in progress
-  std::set<std::string> unstaging_;  // owners of checkpoints that defer_unstage() wrote
+  KeyedMutex busy_{env_.executor};           // a volume has at most one call in progress
+  std::set<std::string> deferred_unstages_;  // owners of checkpoints that defer_unstage() wrote
   Signal deferred_;
   std::function<Task<void>()> report_;
   IsolatedCalls ownership_{env_, kVolumeResultRetention};  // fsGroup changes, by target path

@@ -46,7 +46,7 @@ std::int64_t fs_group_of(corev1::Pod pod);  // -1: none
 
 // Makes the volume at `path` visible in `directory` by a symlink, unless it is there already.
 Result<void> link_volume(const std::string& path, const std::string& directory);
-// `group` is the owner, or -1 to leave it unchanged.
+// `group` gets full access and is inherited by new files; -1 leaves the group unchanged.
 Result<void> make_directory(const std::string& path, int mode, std::int64_t group);
 Result<void> make_empty_dir(const std::string& path, corev1::Pod pod,
                             corev1::EmptyDirVolumeSource source);

@@ -270,14 +270,14 @@ Task<Result<void>> VolumeManager::set_up_host_volume(PodPtr pod, std::string nam
     const bool is_running = pod->status().phase() == "Running";
     if (!marked && !is_running) co_return marked;
   }
-  std::string where = path;
+  std::string host_path = path;
   if (local && !block) {  // a hostPath directory keeps its owner, as in upstream
-    SKIFF_CO_TRY(where, co_await set_up_local(pod, volume));
+    SKIFF_CO_TRY(host_path, co_await set_up_local(pod, volume));
   }
   VolumePath& known = volume_paths_[pod->uid()][name];
   // A refresh must not accept the empty directory that an unmounted disk leaves.
   if (known.requirement != Requirement::is_mount_point) known.requirement = requirement;
-  known.path = std::move(where);
+  known.path = std::move(host_path);
   co_return Result<void>();
 }
 

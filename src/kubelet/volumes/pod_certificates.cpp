@@ -27,9 +27,9 @@ Task<Result<std::string>> read_trust_bundles(ObjectCache* objects, PodPtr pod,
                                              corev1::ClusterTrustBundleProjection source) {
   SKIFF_CO_TRY(const api::LabelSelector selector,
                api::LabelSelector::from(source.label_selector().json()));
-  const client::Ref all = client::ref_of<ClusterTrustBundle>();
-  objects->use(pod->uid(), all);
-  auto listing = objects->list(all);
+  const client::Ref all_bundles = client::ref_of<ClusterTrustBundle>();
+  objects->use(pod->uid(), all_bundles);
+  auto listing = objects->list(all_bundles);
   const std::vector<ObjectPtr> bundles = co_await std::move(listing);
   std::set<std::string> anchors;
   for (const ObjectPtr& object : bundles) {
@@ -59,20 +59,20 @@ Task<Result<pki::KeyPair>> PodCertificates::get(PodPtr pod, std::string volume,
   const std::string key = volume + "//" + source.credential_bundle_path() + "//" +
                           source.key_path() + "//" + source.certificate_chain_path();
   Credential credential = pods_[pod->uid()][key];
-  Result<void> current;
+  Result<void> outcome;
   if (!credential.issued || credential.renew_at <= env_.clock->wall())
-    current = co_await advance(pod, source, &credential);
+    outcome = co_await advance(pod, source, &credential);
   const int polls = credential.request ? credential.request->polls : 5;
-  const Duration pause = current ? std::clamp<Duration>(credential.renew_at - env_.clock->wall(),
+  const Duration pause = outcome ? std::clamp<Duration>(credential.renew_at - env_.clock->wall(),
                                                         1s, kRenewalCheckPeriod)
                                  : Backoff(1s, 32s).after(polls);
   credential.next_check = env_.clock->now() + pause;
   pods_[pod->uid()][key] = credential;
-  if (!credential.issued) co_return current.error();
+  if (!credential.issued) co_return outcome.error();
   // The old certificate stays, so that the volume's other sources are still updated.
-  if (!current && polls >= 5) {
+  if (!outcome && polls >= 5) {
     log::warn("kubelet", "failed to renew a pod certificate",
-              {{"pod", pod->key().to_string()}, {"error", current.error()}});
+              {{"pod", pod->key().to_string()}, {"error", outcome.error()}});
   }
   co_return *credential.issued;
 }

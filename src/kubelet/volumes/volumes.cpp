@@ -68,9 +68,9 @@ Result<std::string> read_inside(const std::string& root, const std::string& path
   if (fd < 0) return errno_error(-fd, "open " + path);
   std::string out(kMaxEnvFile + 1, '\0');
   const ssize_t n = ::read(fd, out.data(), out.size());
-  const int failed = errno;
+  const int read_errno = errno;
   ::close(fd);
-  if (n < 0) return errno_error(failed, "read " + path);
+  if (n < 0) return errno_error(read_errno, "read " + path);
   if (static_cast<std::size_t>(n) > kMaxEnvFile) return invalid(path + " is longer than 1 MiB");
   out.resize(static_cast<std::size_t>(n));
   return out;
@@ -151,7 +151,7 @@ VolumeManager::VolumeManager(Env env, client::Client& client, ObjectCache& objec
       client_(client),
       objects_(objects),
       root_(std::move(root)),
-      memory_(memory.empty() ? root_ : std::move(memory)) {}
+      memory_root_(memory.empty() ? root_ : std::move(memory)) {}
 
 const VolumeManager::VolumePath* VolumeManager::find_volume_path(const std::string& uid,
                                                                  const std::string& volume) const {
@@ -172,7 +172,8 @@ std::string VolumeManager::path_of(corev1::Pod pod, corev1::Volume volume) const
     const auto it = pod_paths->second.find(volume.name());
     if (it != pod_paths->second.end()) return it->second;
   }
-  return volume_directory(is_in_memory(type) ? memory_ : root_, pod.uid(), type) + volume.name();
+  return volume_directory(is_in_memory(type) ? memory_root_ : root_, pod.uid(), type) +
+         volume.name();
 }
 
 Task<Result<void>> VolumeManager::set_up(PodPtr pod, EnvironmentSources sources) {
@@ -301,7 +302,7 @@ Task<Result<void>> VolumeManager::set_up_from_api(PodPtr pod, corev1::Volume vol
   if (is_in_memory(type)) usage = state_usage(*pod, volume.name());
   auto write = [path = path_of(*pod, volume), files = std::move(content.files),
                 group = fs_group_of(*pod), usage,
-                top = (is_in_memory(type) ? memory_ : root_) + "/pods/" + pod->uid(),
+                top = (is_in_memory(type) ? memory_root_ : root_) + "/pods/" + pod->uid(),
                 visible = volume_directory(root_, pod->uid(), type)]() -> Result<void> {
     SKIFF_CHECK(make_directory(top, 0750, -1));  // the files' modes are for the pod's users
     SKIFF_CHECK(write_atomically(path, files, group, usage));
@@ -548,7 +549,8 @@ Task<Result<void>> VolumeManager::tear_down(std::string uid) {
   // A call in progress could still mount a volume in the directory that is being removed.
   auto draining = calls_.drain(uid + " ", kVolumeCallTimeout);
   SKIFF_CO_CHECK(co_await std::move(draining));
-  auto remove = [path = pod_directory(uid), memory = memory_ + "/pods/" + uid]() -> Result<void> {
+  auto remove = [path = pod_directory(uid),
+                 memory = memory_root_ + "/pods/" + uid]() -> Result<void> {
     SKIFF_CHECK(remove_tree(memory));
     return remove_tree(path);
   };
@@ -556,8 +558,8 @@ Task<Result<void>> VolumeManager::tear_down(std::string uid) {
   co_return co_await std::move(removing);
 }
 
-Task<std::vector<std::string>> VolumeManager::pods_on_disk() {
-  auto list = [roots = std::array{root_, memory_}] {
+Task<std::vector<std::string>> VolumeManager::pods_with_directories() {
+  auto list = [roots = std::array{root_, memory_root_}] {
     std::set<std::string> out;
     std::error_code ec;
     for (const std::string& root : roots) {

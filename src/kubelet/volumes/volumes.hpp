@@ -1,4 +1,4 @@
-// The volume manager for a pod: directories under ROOT/pods/UID/volumes, filled from the API as
+// The node's volume manager: directories under ROOT/pods/UID/volumes, filled from the API as
 // needed. Volumes that may hold Secrets or tokens are kept in memory, as upstream does: under
 // MEMORY/pods/UID/volumes, a directory on a tmpfs. (Not a tmpfs of its own per volume: a mount
 // would not be seen by a server that is restarted in another mount namespace.)
@@ -70,7 +70,7 @@ class VolumeManager {
   // Unmounts the pod's volumes and removes its directory. Succeeds if there is none.
   Task<Result<void>> tear_down(std::string uid);
   // The UIDs of the pods that have a directory.
-  Task<std::vector<std::string>> pods_on_disk();
+  Task<std::vector<std::string>> pods_with_directories();
 
   // Mounts an image read-only as an image volume (KEP-4639), for containers
   // that start from now on.
@@ -178,7 +178,7 @@ class VolumeManager {
   PodCertificates certificates_{env_, client_};
   ObjectCache& objects_;
   std::string root_;
-  std::string memory_;
+  std::string memory_root_;
   std::string storage_dir_;
   SecurityLevel security_level_ = SecurityLevel::privileged;
   CsiVolumes* csi_ = nullptr;

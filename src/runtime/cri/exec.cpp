@@ -143,9 +143,9 @@ Task<Result<RuntimeImpl::ExecProcess>> RuntimeImpl::start_exec(ContainerPtr c,
                                                                std::uint64_t flags,
                                                                std::vector<UniqueFd> stdio) {
   if (command.empty()) co_return Error{Code::invalid, "exec: no command"};
-  auto owner = find_sandbox(c->status.sandbox_id);
-  if (!owner) co_return owner.error();
-  SandboxPtr sandbox = *owner;
+  auto found_sandbox = find_sandbox(c->status.sandbox_id);
+  if (!found_sandbox) co_return found_sandbox.error();
+  SandboxPtr sandbox = *found_sandbox;
   if (c->status.state != ContainerState::running || !sandbox->shim) {
     co_return Error{Code::conflict, "container \"" + c->status.id + "\" is not running"};
   }
@@ -278,8 +278,8 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::attach(std::string id) {
   auto found = find_container(id);
   if (!found) co_return found.error();
   ContainerPtr c = *found;
-  auto owner = find_sandbox(c->status.sandbox_id);
-  auto shim = owner ? (*owner)->shim : nullptr;
+  auto found_sandbox = find_sandbox(c->status.sandbox_id);
+  auto shim = found_sandbox ? (*found_sandbox)->shim : nullptr;
   if (!shim || c->status.state != ContainerState::running) {
     co_return Error{Code::conflict, "container \"" + id + "\" is not running"};
   }

@@ -1,4 +1,4 @@
-// On-disk state of sandboxes and containers. All functions block; they run on other threads and
+// On-disk state of sandboxes and containers. The functions that use the disk block, and
 // touch no event loop state.
 #pragma once
 
@@ -31,8 +31,10 @@ struct Layout {
   // "cni-UUID", as containerd names them. The UUID starts with a hash that identifies the instance.
   std::string netns(const std::string& id) const;
   std::string netns_prefix() const;  // of this instance's paths
-  std::string layers() const { return data_dir + "/containers"; }
-  std::string layer(const std::string& container_id) const { return layers() + "/" + container_id; }
+  std::string writable_layers() const { return data_dir + "/containers"; }
+  std::string layer(const std::string& container_id) const {
+    return writable_layers() + "/" + container_id;
+  }
   // The shared files of pods are on disk, because containers can write to them.
   std::string all_shared_files() const { return data_dir + "/sandboxes"; }
   std::string shared_files(const std::string& id) const { return all_shared_files() + "/" + id; }

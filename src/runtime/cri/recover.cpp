@@ -59,7 +59,8 @@ Result<RecoveredState> open_state_directory(const Layout& layout) {
   SKIFF_CHECK(make_directories(layout.sandboxes(), 0711));
   // Other local users must neither read the pods' Secrets, nor run the setuid programs that
   // containers create (CVE-2021-41103). Older versions left these directories open.
-  for (const std::string& path : {layout.state_dir, layout.layers(), layout.all_shared_files()}) {
+  for (const std::string& path :
+       {layout.state_dir, layout.writable_layers(), layout.all_shared_files()}) {
     SKIFF_CHECK(make_directories(path, 0711));
     if (::chmod(path.c_str(), 0700) != 0)
       return errno_error(errno, "failed to set the mode of " + path);
@@ -136,7 +137,7 @@ void sweep_files(const Layout& layout, const std::set<std::string>& sandboxes,
       log_failure(sys::unpin_namespace(path));
     }
   }
-  for (const auto& id : names_in(layout.layers())) {
+  for (const auto& id : names_in(layout.writable_layers())) {
     if (containers.count(id) == 0) log_failure(remove_all(layout.layer(id)));
   }
   for (const auto& id : names_in(layout.all_shared_files())) {
@@ -297,8 +298,8 @@ Task<Result<void>> RuntimeImpl::recover() {
     return prepare_netns_directory(wanted, fallback);
   };
   layout_.netns_dir = co_await env_.blocking->run(share);
-  auto inspect = [layout = layout_] { return open_state_directory(layout); };
-  SKIFF_CO_TRY(RecoveredState found, co_await env_.blocking->run(inspect));
+  auto open_state = [layout = layout_] { return open_state_directory(layout); };
+  SKIFF_CO_TRY(RecoveredState found, co_await env_.blocking->run(open_state));
   overlay_ = found.overlay;
   if (!overlay_) {
     log::warn("runtime",
@@ -328,10 +329,10 @@ Task<Result<void>> RuntimeImpl::recover() {
       co_await adopt(sandbox, deadline);
       // If the last run used another mount namespace, the pin is an empty file. The shim is in the
       // pod's network namespace, so its path works too.
-      const int shim = sandbox->status.shim_pid;
-      if (shim > 0 && !sandbox->status.netns_path.empty() &&
+      const int shim_pid = sandbox->status.shim_pid;
+      if (shim_pid > 0 && !sandbox->status.netns_path.empty() &&
           !sys::is_namespace(sandbox->status.netns_path)) {
-        sandbox->status.netns_path = "/proc/" + std::to_string(shim) + "/ns/net";
+        sandbox->status.netns_path = "/proc/" + std::to_string(shim_pid) + "/ns/net";
       }
     }
     for (const auto& id : f.incomplete) {

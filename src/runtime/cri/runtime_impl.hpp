@@ -116,10 +116,11 @@ class RuntimeImpl final : public Runtime {
   Task<void> remove_incomplete(std::string id);
   // Marks the container as exited, from its shim's records on disk, unless it never started.
   void load_exit_status(SandboxPtr sandbox, const std::string& id);
-  // These record a container's state from a shim's event or list entry.
+  // These two record a container's state from a shim's event or list entry.
   void record_exit(const SandboxPtr& sandbox, const protocol::Message& m);
-  void finish_exit(const SandboxPtr& sandbox, const ContainerPtr& container);
   void record_running(const protocol::Message& m);
+  // Emits the event for an exit, and kills the container's remaining processes.
+  void finish_exit(const SandboxPtr& sandbox, const ContainerPtr& container);
   void shim_lost(const SandboxPtr& sandbox);
   void set_exited(const ContainerPtr& container, const ExitRecord& record);
   Task<void> kill_remaining(SandboxPtr sandbox, std::string container_id);

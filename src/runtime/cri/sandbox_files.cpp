@@ -75,12 +75,12 @@ Result<void> write_shared_files(const SandboxContext& s) {
 // own sysctls override these.
 void add_pod_network_sysctls(StepWriter& steps, const SandboxConfig& config) {
   const sys::UserRange users = sys::user_range();
-  const std::uint64_t last = users.maps_all_uids ? 2147483647 : users.count - 1;
+  const std::uint64_t last_gid = users.maps_all_uids ? 2147483647 : users.count - 1;
   steps.begin(Step::write).text("/proc/sys/net/ipv4/ip_unprivileged_port_start").text("0");
   if (config.user_namespace) return;  // as in containerd
   steps.begin(Step::write)
       .text("/proc/sys/net/ipv4/ping_group_range")
-      .text("0 " + std::to_string(last));
+      .text("0 " + std::to_string(last_gid));
 }
 
 std::string shim_plan(const SandboxContext& s) {

@@ -171,7 +171,7 @@ bool ShimClient::receive(const std::function<void(const Message&)>& on_exit) {
     for (std::size_t i = 0; i < count; ++i) {
       int fd = -1;
       std::memcpy(&fd, CMSG_DATA(h) + i * sizeof fd, sizeof fd);
-      received_.emplace_back(fd);
+      received_descriptors_.emplace_back(fd);
     }
   }
   input_.append(buffer, static_cast<std::size_t>(n));
@@ -182,11 +182,12 @@ bool ShimClient::receive(const std::function<void(const Message&)>& on_exit) {
     auto rest = std::string_view(input_).substr(at);
     auto outcome = protocol::parse(rest, m, used);
     if (outcome == protocol::Parse::more) break;
-    if (outcome == protocol::Parse::damaged || m.descriptors > received_.size()) return false;
+    if (outcome == protocol::Parse::damaged || m.descriptors > received_descriptors_.size())
+      return false;
     std::vector<UniqueFd> descriptors;
     for (int i = 0; i < m.descriptors; ++i) {
-      descriptors.push_back(std::move(received_.front()));
-      received_.pop_front();
+      descriptors.push_back(std::move(received_descriptors_.front()));
+      received_descriptors_.pop_front();
     }
     dispatch(rest.substr(0, used), m, std::move(descriptors), on_exit);
     at += used;

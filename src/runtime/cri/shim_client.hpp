@@ -87,7 +87,7 @@ class ShimClient : public std::enable_shared_from_this<ShimClient> {
   bool connected_ = false;
   std::uint64_t requests_ = 0;
   std::string input_;
-  std::deque<UniqueFd> received_;
+  std::deque<UniqueFd> received_descriptors_;
   std::deque<Outgoing> output_;
   std::size_t queued_ = 0;
   std::map<std::uint64_t, std::shared_ptr<Pending>> pending_;

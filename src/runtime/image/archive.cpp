@@ -255,7 +255,7 @@ void ImageArchive::add_layout_digests(const std::string& architecture) {
 Result<ArchivedImage> ImageArchive::read_image(const Descriptor& descriptor,
                                                const std::string& architecture) const {
   const auto blob = [](const std::string& digest) {
-    return "blobs/sha256/" + sha256_of_digest(digest);
+    return "blobs/sha256/" + sha256_digest_hex(digest);
   };
   ArchivedImage image;
   const auto read_manifest = [&](const std::string& digest) -> Result<std::string> {

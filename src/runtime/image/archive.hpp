@@ -1,4 +1,4 @@
-// libarchive helpers shared by layer unpacking and image import. All functions block.
+// Reads image archives, with libarchive helpers that layer unpacking shares. All functions block.
 #pragma once
 
 #include <cstdint>

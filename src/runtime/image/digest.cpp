@@ -39,7 +39,7 @@ std::string sha256_hex(std::string_view data) {
   return hash.finish();
 }
 
-std::string sha256_of_digest(std::string_view digest) {
+std::string sha256_digest_hex(std::string_view digest) {
   constexpr std::string_view kPrefix = "sha256:";
   if (!digest.starts_with(kPrefix)) return "";
   digest.remove_prefix(kPrefix.size());

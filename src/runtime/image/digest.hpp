@@ -24,6 +24,6 @@ class Sha256 {
 
 std::string sha256_hex(std::string_view data);
 // The hex digits of "sha256:<64 hex>"; empty when it is not one.
-std::string sha256_of_digest(std::string_view digest);
+std::string sha256_digest_hex(std::string_view digest);
 
 }  // namespace skiff::runtime

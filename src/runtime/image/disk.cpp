@@ -87,7 +87,9 @@ LayerRecord read_layer_record(const std::string& path) {
   return {parse_integer<std::uint64_t>(fields[0]).value_or(0), fields[1], fields[2]};
 }
 
-bool is_digest_name(const std::string& name) { return !sha256_of_digest("sha256:" + name).empty(); }
+bool is_digest_name(const std::string& name) {
+  return !sha256_digest_hex("sha256:" + name).empty();
+}
 
 // Code::conflict if a newer version wrote it.
 Result<ImageIndex> read_index_file(const std::string& path) {
@@ -95,7 +97,7 @@ Result<ImageIndex> read_index_file(const std::string& path) {
   SKIFF_TRY(ImageIndex index, ImageIndex::parse(json));
   const auto listed = [&](const std::string& id) { return index.layers.contains(id); };
   for (const auto& [id, image] : index.images) {
-    if (sha256_of_digest(id).empty() || !std::ranges::all_of(image.layers, listed)) {
+    if (sha256_digest_hex(id).empty() || !std::ranges::all_of(image.layers, listed)) {
       return Error{Code::invalid, "the entry of an image is inconsistent"};
     }
   }
@@ -326,7 +328,7 @@ Result<void> ImageDisk::sync() const {
 }
 
 void ImageDisk::keep_compressed(const std::string& path, const LayerDigests& layer,
-                                BlobRetention retention) const {
+                                CompressedLayerRetention retention) const {
   struct statvfs disk {};
   const bool has_space = ::statvfs(root_.c_str(), &disk) == 0 &&
                          disk.f_bavail * 100 >= disk.f_blocks * retention.free_percent;
@@ -341,12 +343,12 @@ void ImageDisk::keep_compressed(const std::string& path, const LayerDigests& lay
 }
 
 Result<int> ImageDisk::open_compressed(const LayerDigests& layer) const {
-  const Error none{Code::not_found, "no such layer"};
+  const Error not_found_error{Code::not_found, "no such layer"};
   for (const auto* name : {&layer.diff_id, &layer.digest}) {
-    if (!is_digest_name(*name)) return none;
+    if (!is_digest_name(*name)) return not_found_error;
   }
   const int fd = ::open(compressed_path(layer).c_str(), O_RDONLY | O_CLOEXEC);
-  if (fd < 0) return none;
+  if (fd < 0) return not_found_error;
   return fd;
 }
 

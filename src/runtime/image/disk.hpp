@@ -21,7 +21,7 @@ struct NewLayer {
 };
 
 // Which compressed layers are kept for peer nodes.
-struct BlobRetention {
+struct CompressedLayerRetention {
   std::int64_t oldest = 0;    // files written earlier are removed; Unix time in seconds
   unsigned free_percent = 0;  // minimum free disk space
 };
@@ -67,7 +67,7 @@ class ImageDisk {
   // Keeps the file for peer nodes if there is enough disk space; otherwise removes it and all other
   // kept files. Also removes expired ones.
   void keep_compressed(const std::string& path, const LayerDigests& layer,
-                       BlobRetention retention) const;
+                       CompressedLayerRetention retention) const;
   // The caller closes it. Fails with not_found, also for malformed digests.
   Result<int> open_compressed(const LayerDigests& layer) const;
   void remove_compressed(const std::string& prefix = "") const;

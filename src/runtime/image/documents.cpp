@@ -75,7 +75,7 @@ Result<Descriptor> descriptor(const Value& v) {
   const Value& annotations = v["annotations"];
   d.name = annotations["io.containerd.image.name"].as_string();
   d.ref_name = annotations["org.opencontainers.image.ref.name"].as_string();
-  if (sha256_of_digest(d.digest).empty()) {
+  if (sha256_digest_hex(d.digest).empty()) {
     return corrupt_image(fmt::format("\"{}\" is not a sha256 digest", d.digest));
   }
   return d;
@@ -100,7 +100,7 @@ Result<ConfigDocument> parse_config(std::string_view json) {
   out.architecture = doc["architecture"].as_string();
   out.os = doc["os"].as_string();
   for (const auto& id : strings(doc["rootfs"]["diff_ids"])) {
-    out.diff_ids.push_back(sha256_of_digest(id));
+    out.diff_ids.push_back(sha256_digest_hex(id));
     if (out.diff_ids.back().empty()) {
       return corrupt_image(fmt::format("\"{}\" is not a sha256 digest", id));
     }

@@ -98,8 +98,8 @@ Result<UniqueFd> make_subdirectory(int parent, const std::string& name) {
 }  // namespace
 
 Result<std::string> clean_path(std::string_view path, std::size_t max_bytes) {
-  const Error out{Code::invalid, fmt::format("unsafe path in the image: \"{}\"", path)};
-  if (path.size() > max_bytes || path.find('\0') != std::string_view::npos) return out;
+  const Error unsafe_path{Code::invalid, fmt::format("unsafe path in the image: \"{}\"", path)};
+  if (path.size() > max_bytes || path.find('\0') != std::string_view::npos) return unsafe_path;
   std::vector<std::string_view> parts;
   while (!path.empty()) {
     const auto slash = path.find('/');
@@ -107,10 +107,10 @@ Result<std::string> clean_path(std::string_view path, std::size_t max_bytes) {
     path.remove_prefix(slash == std::string_view::npos ? path.size() : slash + 1);
     if (part.empty() || part == ".") continue;
     if (part == "..") {
-      if (parts.empty()) return out;
+      if (parts.empty()) return unsafe_path;
       parts.pop_back();
     } else {
-      if (part.size() > 255) return out;
+      if (part.size() > 255) return unsafe_path;
       parts.push_back(part);
     }
   }

@@ -75,8 +75,10 @@ Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
       co_return Error{Code::invalid,
                       fmt::format("received more than the expected {} bytes", layer.size)};
     }
-    const bool first = std::exchange(truncate, false);
-    auto write = [path, data = std::move(data), first] { return write_chunk(path, data, first); };
+    const bool overwrite = std::exchange(truncate, false);
+    auto write = [path, data = std::move(data), overwrite] {
+      return write_chunk(path, data, overwrite);
+    };
     auto written = co_await fetch->state->env.blocking->run(std::move(write));
     if (!written) co_return written.error();
     fetch->record_progress(layer.digest, downloaded_bytes);
@@ -104,8 +106,8 @@ Task<Result<void>> download_layer(std::shared_ptr<Fetch> fetch, Descriptor layer
   auto& state = *fetch->state;
   Backoff backoff(500ms, 2s);
   for (int attempt = 1;; ++attempt) {
-    auto inspect = [path] { return size_of(path); };
-    const std::uint64_t downloaded_bytes = co_await state.env.blocking->run(std::move(inspect));
+    auto read_size = [path] { return size_of(path); };
+    const std::uint64_t downloaded_bytes = co_await state.env.blocking->run(std::move(read_size));
     if (layer.size != 0 && downloaded_bytes == layer.size) co_return Result<void>{};
     const std::uint64_t offset =
         layer.size != 0 && downloaded_bytes < layer.size ? downloaded_bytes : 0;
@@ -125,13 +127,13 @@ Task<Result<void>> download_layer(std::shared_ptr<Fetch> fetch, Descriptor layer
 }
 
 Task<Result<void>> download_from_peers(std::shared_ptr<Fetch> fetch, Descriptor layer,
-                                       LayerDigests name, std::string path) {
+                                       LayerDigests digests, std::string path) {
   auto& state = *fetch->state;
-  auto inspect = [path] { return size_of(path); };
-  const std::uint64_t downloaded_bytes = co_await state.env.blocking->run(std::move(inspect));
+  auto read_size = [path] { return size_of(path); };
+  const std::uint64_t downloaded_bytes = co_await state.env.blocking->run(std::move(read_size));
   if (layer.size == 0 || downloaded_bytes >= layer.size)
     co_return Error{Code::not_found, "no layer data to request from peers"};
-  auto pending_call = state.peers(fetch->origin.repository, std::move(name), downloaded_bytes);
+  auto pending_call = state.peers(fetch->origin.repository, std::move(digests), downloaded_bytes);
   auto stream = co_await std::move(pending_call);
   if (!stream) co_return stream.error();
   auto done = co_await receive(fetch, std::move(*stream), layer, path, downloaded_bytes);
@@ -139,14 +141,14 @@ Task<Result<void>> download_from_peers(std::shared_ptr<Fetch> fetch, Descriptor 
 }
 
 // Verifies and unpacks the downloaded layer.
-Task<Result<NewLayer>> unpack_download(std::shared_ptr<Fetch> fetch, LayerDigests name,
+Task<Result<NewLayer>> unpack_download(std::shared_ptr<Fetch> fetch, LayerDigests digests,
                                        std::string path) {
   auto& state = *fetch->state;
-  const BlobRetention retention = state.blob_retention();
-  auto unpack = [disk = state.disk, path, name, retention, limits = state.options.limits] {
-    auto unpacked = disk.unpack_file(path, name.diff_id, name.digest, limits);
+  const CompressedLayerRetention retention = state.compressed_layer_retention();
+  auto unpack = [disk = state.disk, path, digests, retention, limits = state.options.limits] {
+    auto unpacked = disk.unpack_file(path, digests.diff_id, digests.digest, limits);
     if (unpacked) {
-      disk.keep_compressed(path, name, retention);
+      disk.keep_compressed(path, digests, retention);
     } else {
       ::unlink(path.c_str());
     }
@@ -159,12 +161,12 @@ Task<Result<NewLayer>> unpack_download(std::shared_ptr<Fetch> fetch, LayerDigest
 // Tries the URLs in the layer's descriptor after the registry has failed with `error`. containerd
 // tries them first, but the content is the same, and a site without internet access then waits.
 Task<Result<NewLayer>> fetch_from_urls(std::shared_ptr<Fetch> fetch, Descriptor layer,
-                                       LayerDigests name, std::string path, Error error) {
+                                       LayerDigests digests, std::string path, Error error) {
   for (const std::string& url : layer.urls) {
     auto downloading = download_layer(fetch, layer, url, path);
     Result<void> done = co_await std::move(downloading);
     if (done) {
-      auto unpacked_layer = co_await unpack_download(fetch, name, path);
+      auto unpacked_layer = co_await unpack_download(fetch, digests, path);
       if (unpacked_layer || unpacked_layer.error().code != Code::invalid) co_return unpacked_layer;
       // The error would show a pod's author the digest of a response from the node's network.
       done = invalid("the content is not this layer, or is corrupt");
@@ -177,12 +179,12 @@ Task<Result<NewLayer>> fetch_from_urls(std::shared_ptr<Fetch> fetch, Descriptor 
 Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor layer,
                                    std::string diff_id) {
   auto& state = *fetch->state;
-  const LayerDigests name{diff_id, sha256_of_digest(layer.digest)};
-  const std::string path = state.disk.part_path(name.digest);
+  const LayerDigests digests{diff_id, sha256_digest_hex(layer.digest)};
+  const std::string path = state.disk.part_path(digests.digest);
   if (state.peers) {
-    auto got = co_await download_from_peers(fetch, layer, name, path);
+    auto got = co_await download_from_peers(fetch, layer, digests, path);
     if (got) {
-      auto unpacked_layer = co_await unpack_download(fetch, name, path);
+      auto unpacked_layer = co_await unpack_download(fetch, digests, path);
       if (unpacked_layer) co_return unpacked_layer;
       log::warn("runtime", "another node sent a corrupt layer",
                 {{"digest", layer.digest}, {"error", unpacked_layer.error()}});
@@ -196,10 +198,10 @@ Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor laye
   auto downloading = download_layer(fetch, layer, "", path);
   const Result<void> downloaded = co_await std::move(downloading);
   if (!downloaded) {
-    auto fetching_from_urls = fetch_from_urls(fetch, layer, name, path, downloaded.error());
+    auto fetching_from_urls = fetch_from_urls(fetch, layer, digests, path, downloaded.error());
     co_return co_await std::move(fetching_from_urls);
   }
-  auto unpacked_layer = co_await unpack_download(fetch, name, path);
+  auto unpacked_layer = co_await unpack_download(fetch, digests, path);
   co_return unpacked_layer;
 }
 

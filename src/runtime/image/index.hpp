@@ -16,7 +16,7 @@ struct ImageRecord {
   std::string id;                   // "sha256:<hex>" of the configuration
   std::set<std::string> tags;       // "localhost:5000/web:1", "busybox:latest"
   std::set<std::string> digests;    // "localhost:5000/web@sha256:..."
-  std::vector<std::string> layers;  // diff ids, hex, lowest first
+  std::vector<std::string> layers;  // diff IDs and IDs of generated layers; hex, lowest first
   std::string manifest;             // hex digest of its document; "" for docker archives
   ImageConfig config;               // a copy, so that listing images needs no other file
   // Like `digests`, but from archives. They are separate because garbage collection takes an

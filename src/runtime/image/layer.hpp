@@ -16,8 +16,8 @@
 
 namespace skiff::runtime {
 
-// Returns the next chunk of a layer blob, or nothing at EOF. The data stays valid until the next
-// call.
+// Returns the next chunk of a layer blob, which is empty at EOF. The data stays valid until the
+// next call.
 using ByteSource = std::function<Result<std::span<const char>>()>;
 
 struct UnpackedLayer {

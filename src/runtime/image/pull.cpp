@@ -36,7 +36,7 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
                                              ImageReference ref) {
   const auto self = shared_from_this();
   const std::string tag_or_digest = ref.digest.empty() ? ref.tag : ref.digest;
-  if (!ref.digest.empty() && sha256_of_digest(ref.digest).empty()) {
+  if (!ref.digest.empty() && sha256_digest_hex(ref.digest).empty()) {
     co_return Error{Code::invalid, "only sha256 image digests are supported"};
   }
   auto manifest = co_await repository->manifest(tag_or_digest);

@@ -167,7 +167,7 @@ Repository::Repository(http::Client& http, ImageReference ref, std::vector<Regis
 
 ImageAccess Repository::access() const {
   if (authorization_.empty() || auths_.empty()) return {};
-  const RegistryAuth& used = auths_[std::min(next_auth_, auths_.size() - 1)];
+  const RegistryAuth& used = auths_[std::min(auth_index_, auths_.size() - 1)];
   return used.owner.empty() ? ImageAccess() : ImageAccess::only(used.identities());
 }
 
@@ -230,8 +230,8 @@ Task<Result<Repository::Response>> Repository::get(std::string path, std::string
     // A repeated challenge means that the credentials were rejected, so try the next ones. If they
     // were accepted before, the token has only expired.
     const bool expired = std::exchange(accepted_, false);
-    if (had_authorization && !expired) ++next_auth_;
-    const bool more = !had_authorization || expired || next_auth_ < auths_.size();
+    if (had_authorization && !expired) ++auth_index_;
+    const bool more = !had_authorization || expired || auth_index_ < auths_.size();
     const auto challenge = best_challenge(response->stream->headers());
     if (!more || !challenge) {
       co_return co_await response_error(std::move(*response), path);
@@ -239,8 +239,8 @@ Task<Result<Repository::Response>> Repository::get(std::string path, std::string
     auto authorized = co_await authorize(*challenge);
     // The token service can reject credentials too.
     while (!authorized && authorized.error().code == Code::unauthorized &&
-           next_auth_ + 1 < auths_.size()) {
-      ++next_auth_;
+           auth_index_ + 1 < auths_.size()) {
+      ++auth_index_;
       authorized = co_await authorize(*challenge);
     }
     if (!authorized) co_return authorized.error();
@@ -273,7 +273,7 @@ Task<Result<Repository::Response>> Repository::follow(std::string url, http::Hea
 
 Task<Result<void>> Repository::authorize(Challenge challenge) {
   std::optional<RegistryAuth> auth;
-  if (next_auth_ < auths_.size()) auth = auths_[next_auth_];
+  if (auth_index_ < auths_.size()) auth = auths_[auth_index_];
   if (challenge.scheme == "basic") {
     if (!auth) {
       co_return Error{Code::unauthorized,
@@ -375,7 +375,7 @@ Task<Result<Repository::Manifest>> Repository::manifest(std::string tag_or_diges
   if (!body) co_return annotate(body.error(), "failed to read the manifest");
   Manifest m{std::move(*body), ""};
   m.digest = "sha256:" + sha256_hex(m.document);
-  if (!sha256_of_digest(tag_or_digest).empty() && m.digest != tag_or_digest) {
+  if (!sha256_digest_hex(tag_or_digest).empty() && m.digest != tag_or_digest) {
     co_return Error{Code::invalid, fmt::format("the registry sent a manifest with the digest {} "
                                                "for {}",
                                                m.digest, tag_or_digest)};

@@ -76,7 +76,7 @@ class Repository {
   http::Client& http_;
   ImageReference ref_;
   std::vector<RegistryAuth> auths_;
-  std::size_t next_auth_ = 0;
+  std::size_t auth_index_ = 0;
   RegistrySettings settings_;
   std::size_t document_bytes_;
   std::string base_;           // "https://host"; "" until chosen

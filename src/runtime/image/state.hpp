@@ -79,7 +79,7 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   Task<Result<Keyring>> host_logins(ImageReference ref);
   Task<Result<Image>> builtin_image(std::string tag);
   const std::string* builtin_tag(const std::string& ref) const;
-  BlobRetention blob_retention() const;
+  CompressedLayerRetention compressed_layer_retention() const;
   // The layers that have to be unpacked: absent ones, and those that verify_layers() found damaged.
   std::vector<std::string> missing_layers(const std::vector<std::string>& diff_ids) const;
   // Whether a pull from `reader` may have this node's copy of a layer: it is part of an image from

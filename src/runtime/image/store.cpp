@@ -273,18 +273,18 @@ Task<Result<void>> ImageStore::open() {
     std::vector<std::string> layers, blobs;
     for (const auto& [id, size] : found.index.layers) layers.push_back(id);
     for (const auto& [id, record] : found.index.images) {
-      blobs.push_back(sha256_of_digest(id));
+      blobs.push_back(sha256_digest_hex(id));
       blobs.push_back(record.manifest);
       for (const auto& d : record.digests)
-        blobs.push_back(sha256_of_digest(d.substr(d.find('@') + 1)));
+        blobs.push_back(sha256_digest_hex(d.substr(d.find('@') + 1)));
     }
     found.orphans = disk.orphans(layers, blobs, day_ago.time_since_epoch().count());
     return found;
   };
   auto found = co_await state->env.blocking->run(std::move(read));
   if (!found) co_return found.error();
-  auto settings = [root = state->options.root] { return LocalNodeSettings::read(root); };
-  SKIFF_CO_TRY(state->local_node, co_await state->env.blocking->run(std::move(settings)));
+  auto read_settings = [root = state->options.root] { return LocalNodeSettings::read(root); };
+  SKIFF_CO_TRY(state->local_node, co_await state->env.blocking->run(std::move(read_settings)));
   state->index = std::move(found->index);
   state->opened = true;
   if (!found->orphans.empty()) {
@@ -427,7 +427,7 @@ Task<Result<void>> ImageStore::remove(std::string ref) {
   co_return Result<void>{};
 }
 
-BlobRetention ImageStore::State::blob_retention() const {
+CompressedLayerRetention ImageStore::State::compressed_layer_retention() const {
   constexpr auto kRetention = 7 * 24h;
   const auto oldest = std::chrono::floor<std::chrono::seconds>(env.clock->wall() - kRetention);
   return {oldest.time_since_epoch().count(), options.compressed_min_free_percent};

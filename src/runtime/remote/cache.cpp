@@ -102,10 +102,10 @@ Task<void> RemoteRuntime::relist_loop() {
 }
 
 Task<Result<void>> RemoteRuntime::refresh_info() {
-  SKIFF_CO_TRY(RuntimeInfo now, co_await inspect_runtime(&client_));
-  if (now.ready != info_.ready || now.version != info_.version)
+  SKIFF_CO_TRY(RuntimeInfo latest, co_await inspect_runtime(&client_));
+  if (latest.ready != info_.ready || latest.version != info_.version)
     emit(RuntimeEvent::Type::resync, "");
-  info_ = std::move(now);
+  info_ = std::move(latest);
   co_return Result<void>();
 }
 
@@ -206,8 +206,9 @@ Task<Result<void>> RemoteRuntime::refresh_container(std::string id) {
     c.finished_at = env_.clock->wall();
   }
   using enum RuntimeEvent::Type;
-  const auto alive = c.state == ContainerState::running ? container_started : container_created;
-  emit(c.state == ContainerState::exited ? container_exited : alive, c.sandbox_id, id);
+  const auto live_event_type =
+      c.state == ContainerState::running ? container_started : container_created;
+  emit(c.state == ContainerState::exited ? container_exited : live_event_type, c.sandbox_id, id);
   co_return Result<void>();
 }
 

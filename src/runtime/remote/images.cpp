@@ -48,8 +48,9 @@ class RemoteImages final : public ImageService {
   }
 
   Task<Result<std::vector<Image>>> list() override {
-    const std::string all;
-    SKIFF_CO_TRY(const Reply reply, co_await client_.call("ImageService/ListImages", all, 5s));
+    const std::string empty_request;
+    SKIFF_CO_TRY(const Reply reply,
+                 co_await client_.call("ImageService/ListImages", empty_request, 5s));
     std::vector<Image> out;
     used_bytes_ = 0;
     for (const Reply& image : reply.messages(1))
@@ -100,8 +101,8 @@ class RemoteImages final : public ImageService {
  private:
   // containerd before 1.6.22 does not pin it, and a node without its registry cannot get it back.
   Task<Result<std::string>> sandbox_image_id() {
-    const std::string runtime;
-    auto calling = client_.details(runtime, "config");
+    const std::string no_sandbox;
+    auto calling = client_.details(no_sandbox, "config");
     SKIFF_CO_TRY(const api::Value config, co_await std::move(calling));
     const std::string name = config["sandboxImage"].as_string();
     if (name.empty()) co_return std::string();

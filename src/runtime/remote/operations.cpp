@@ -110,14 +110,15 @@ Task<Result<void>> RemoteRuntime::remove_sandbox(std::string id) {
   for (const std::string& container : containers)
     SKIFF_CO_CHECK(co_await remove_container(container));
   SKIFF_CO_CHECK(co_await call_ignoring_not_found("RuntimeService/RemovePodSandbox", id));
-  const bool last = std::ranges::none_of(sandboxes_, [&](const auto& other) {
+  const bool is_last_of_pod = std::ranges::none_of(sandboxes_, [&](const auto& other) {
     return other.first != id && other.second.config.uid == sandbox->config.uid &&
            cgroup_driver_of(other.second.config) == cgroup_driver_of(sandbox->config);
   });
   SKIFF_CO_TRY(sys::Cgroups* const cgroups, cgroups_of(sandbox->config));
-  auto remove = [cgroups, group = pod_cgroup(sandbox->config), last, file = resources_file(id)] {
+  auto remove = [cgroups, group = pod_cgroup(sandbox->config), is_last_of_pod,
+                 file = resources_file(id)] {
     ::unlink(file.c_str());
-    return last ? cgroups->remove(group) : Result<void>();
+    return is_last_of_pod ? cgroups->remove(group) : Result<void>();
   };
   SKIFF_CO_CHECK(co_await cgroup_thread_.run(std::move(remove)));
   removed_slice_ = removed_slice_ || cgroups == slices_.get();

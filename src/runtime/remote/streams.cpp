@@ -43,7 +43,7 @@ struct Session {
   std::deque<Event> early;  // what arrived before all streams were accepted
   std::map<std::uint32_t, Socket> sockets;
   std::vector<std::uint32_t> inputs;  // the channels that carry data to the server
-  std::uint32_t errors = 0;
+  std::uint32_t error_channel = 0;
   std::string status;  // from the error stream
   bool ended = false;
   Signal ended_signal;
@@ -67,7 +67,7 @@ Task<Result<void>> Session::connect(Env env, std::string url, const char* protoc
   }
   bytes = response->upgraded();
   link = http::spdy_client(env, bytes.get());
-  SKIFF_CO_TRY(errors, co_await open("error"));
+  SKIFF_CO_TRY(error_channel, co_await open("error"));
   co_return Result<void>();
 }
 
@@ -83,11 +83,11 @@ Task<Result<UniqueFd>> Session::open_socket(const char* type) {
   int pair[2];
   if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, pair) != 0)
     co_return errno_error(errno, "failed to create a socket pair");
-  UniqueFd theirs(pair[1]);
+  UniqueFd caller_end(pair[1]);
   sockets.emplace(channel, Socket(tasks.executor(), pair[0]));
   if (!std::string_view(type).starts_with("std") || std::string_view(type) == "stdin")
     inputs.push_back(channel);
-  co_return theirs;
+  co_return caller_end;
 }
 
 Task<Result<void>> Session::await_accepted() {
@@ -112,8 +112,8 @@ Task<void> Session::receive() {
       event = std::move(early.front());
       early.pop_front();
     }
-    if (!event || (event->channel == errors && event->type == Event::Type::ended)) co_return;
-    if (event->channel == errors && status.size() < kMaxStatusBytes) status += event->bytes;
+    if (!event || (event->channel == error_channel && event->type == Event::Type::ended)) co_return;
+    if (event->channel == error_channel && status.size() < kMaxStatusBytes) status += event->bytes;
     const auto socket = sockets.find(event->channel);
     if (socket == sockets.end()) continue;
     if (event->type == Event::Type::ended) ::shutdown(socket->second.native_handle(), SHUT_WR);
@@ -166,9 +166,9 @@ class CommandStream final : public Stream {
   int take_stderr() override { return err.release(); }
 
   Result<void> resize(TerminalSize size) override {
-    if (!sizes) return invalid("the stream has no terminal");
+    if (!resize_socket) return invalid("the stream has no terminal");
     const std::string text = fmt::format(R"({{"Width":{},"Height":{}}})", size.width, size.height);
-    if (::send(sizes.get(), text.data(), text.size(), MSG_NOSIGNAL) < 0)
+    if (::send(resize_socket.get(), text.data(), text.size(), MSG_NOSIGNAL) < 0)
       return errno_error(errno, "failed to resize the terminal");
     return {};
   }
@@ -191,7 +191,7 @@ class CommandStream final : public Stream {
     if (session_->bytes) session_->bytes->close();
   }
 
-  UniqueFd in, out, err, sizes;
+  UniqueFd in, out, err, resize_socket;
 
  private:
   SessionPtr session_;
@@ -214,7 +214,7 @@ Task<Result<std::unique_ptr<Stream>>> open_command_stream(Env env, TaskGroup* ta
     SKIFF_CO_TRY(stream->in, co_await session->open_socket("stdin"));
   }
   SKIFF_CO_TRY(stream->out, co_await session->open_socket("stdout"));
-  UniqueFd& last = request.tty ? stream->sizes : stream->err;
+  UniqueFd& last = request.tty ? stream->resize_socket : stream->err;
   const char* type = request.tty ? "resize" : "stderr";
   SKIFF_CO_TRY(last, co_await session->open_socket(type));
   auto accepting = with_timeout(*env.clock, kStreamTimeout, "streams", session->await_accepted());

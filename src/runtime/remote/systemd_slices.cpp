@@ -105,8 +105,8 @@ class SystemdSlices final : public sys::Cgroups {
 
   Result<void> remove(const std::string& group) override {
     // Stopping the slice would kill its processes, which removing a cgroup does not.
-    SKIFF_TRY(const auto left, processes(group));
-    if (!left.empty()) return Error{Code::conflict, unit_of(group) + " still has processes"};
+    SKIFF_TRY(const auto remaining, processes(group));
+    if (!remaining.empty()) return Error{Code::conflict, unit_of(group) + " still has processes"};
     SKIFF_CHECK(systemctl({"stop", unit_of(group)}));
     std::erase_if(started_, [&](const std::string& g) { return g.starts_with(group); });
     const std::string name = fs::path(unit_of(group)).stem();

@@ -118,11 +118,11 @@ void Shim::run_child(const Launch& launch, int report, LateFork* late_fork) {
   }
   StepRunner runner(sys::real_system());
   runner.set_report(report);
-  runner.set_root(launch.root);
+  runner.set_container_pidfd(launch.container_pidfd);
   const bool deferred = defers_pid_namespace(launch);
   if (deferred) runner.create_pid_namespace_in_userns(*late_fork);
   const bool joins = late_fork && !deferred;
-  const bool copy_procfs = launch.root < 0 && !opens_user_namespace(launch);
+  const bool copy_procfs = launch.container_pidfd < 0 && !opens_user_namespace(launch);
   if (runner.protect_null_streams() &&
       (!joins || runner.use_pid_namespace(launch.pid_namespace, copy_procfs, *late_fork)) &&
       runner.run(launch.steps)) {
@@ -205,8 +205,8 @@ void Shim::exec(Client& client, const Message& m, std::vector<UniqueFd> descript
   launch.clone_flags = m.number(Tag::clone_flags);
   launch.cgroup_directory = m.text(Tag::cgroup_directory);
   launch.pid_namespace = "/proc/" + std::to_string(c->pid) + "/ns/pid";
-  UniqueFd root(sys::real_system().pidfd_open(c->pid));
-  launch.root = root.get();
+  UniqueFd container_pidfd(sys::real_system().pidfd_open(c->pid));
+  launch.container_pidfd = container_pidfd.get();
   launch.steps = m.text(Tag::steps);
   for (std::size_t i = 0; i < descriptors.size() && i < 3; ++i) {
     launch.stdio[i] = descriptors[i].get();

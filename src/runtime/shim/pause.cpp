@@ -80,13 +80,13 @@ int confine_pause(sys::System& system, const std::string& directory, bool in_use
 
 // Like fork(2), into new PID and mount namespaces that belong to the user namespace at `userns`.
 pid_t fork_in_userns(sys::System& system, const std::string& userns) {
-  const UniqueFd users(system.open_at(AT_FDCWD, userns.c_str(), O_RDONLY, 0, 0));
-  if (!users) return users.get();
+  const UniqueFd userns_fd(system.open_at(AT_FDCWD, userns.c_str(), O_RDONLY, 0, 0));
+  if (!userns_fd) return userns_fd.get();
   std::unique_ptr<LateFork> fork = LateFork::create();
   if (!fork) return -ENOMEM;
   const pid_t creator = system.fork_into(0, -1, nullptr);
   if (creator == 0) {
-    int r = system.setns(users.get(), CLONE_NEWUSER);
+    int r = system.setns(userns_fd.get(), CLONE_NEWUSER);
     if (r >= 0) r = fork->enter_new_namespaces(CLONE_PARENT | CLONE_NEWPID | CLONE_NEWNS);
     if (r < 0) ::_exit(-r);
     return 0;

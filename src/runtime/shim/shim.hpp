@@ -162,7 +162,7 @@ struct Launch {
   std::string cgroup_directory;
   std::string pid_namespace;  // to join, as /proc/PID/ns/pid
   std::string_view steps;
-  int root = -1;                // pidfd of the container that is entered
+  int container_pidfd = -1;     // pidfd of the container that is entered
   int stdio[3] = {-1, -1, -1};  // -1: /dev/null
 };
 

@@ -75,8 +75,8 @@ int StepRunner::apply(Step step, StepFields& f) {
       const char* path = f.text();
       return join_namespace(path, static_cast<int>(f.number()));
     }
-    case Step::join_root:
-      return join_root(f.number());
+    case Step::join_container:
+      return join_container(f.number());
     case Step::write:
       return write_value(f);
     case Step::hostname:
@@ -171,7 +171,7 @@ int StepRunner::join_namespace(const char* path, int type) {
   return r;
 }
 
-int StepRunner::join_root(std::uint64_t flags) {
+int StepRunner::join_container(std::uint64_t flags) {
   int r =
       system_.setns(container_pidfd_, static_cast<int>(flags));  // all of them at once (Linux 5.8)
   if (r < 0 || (flags & CLONE_NEWUSER) == 0) return r;

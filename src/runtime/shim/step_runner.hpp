@@ -20,8 +20,8 @@ class StepRunner {
   // Sets the descriptor that receives the terminal's master and the `about to execute` message; -1
   // for none.
   void set_report(int fd) { report_ = fd; }
-  // Sets the target of join_root. It is a pidfd, because the pid may differ in this namespace.
-  void set_root(int pidfd) { container_pidfd_ = pidfd; }
+  // Sets the target of join_container. It is a pidfd, because the pid may differ in this namespace.
+  void set_container_pidfd(int pidfd) { container_pidfd_ = pidfd; }
   // Has the plan's program run in the existing PID namespace `path` (/proc/PID/ns/pid), which the
   // steps before exec stay out of. `copy_procfs`: the plan mounts /proc, and has no
   // open_userns step to provide it. Returns like run().
@@ -58,7 +58,7 @@ class StepRunner {
   int apply_userns(Step step, StepFields& f);
   int join_cgroup(StepFields& f);
   int join_namespace(const char* path, int type);
-  int join_root(std::uint64_t flags);
+  int join_container(std::uint64_t flags);
   int open_bind(StepFields& f);
   int root_layers(StepFields& f);
   int root_directory(const char* path);

@@ -95,7 +95,7 @@ int StepRunner::open_userns(StepFields& f) {
 int StepRunner::fork_first_process() {
   int pipe[2];
   if (::pipe2(pipe, O_CLOEXEC) < 0) return -errno;
-  const UniqueFd mounted(pipe[0]);
+  const UniqueFd mounts_done_reader(pipe[0]);
   mounts_done_ = UniqueFd(pipe[1]);
   const pid_t creator = system_.fork_into(0, -1, nullptr);
   if (creator == 0) {
@@ -104,7 +104,7 @@ int StepRunner::fork_first_process() {
     if (r >= 0) r = first_process_->enter_new_namespaces(CLONE_NEWPID);  // the shim adopts it
     if (r < 0) ::_exit(-r);
     char done = 0;
-    if (::read(mounted.get(), &done, 1) != 1) ::_exit(127);  // the other one reports why
+    if (::read(mounts_done_reader.get(), &done, 1) != 1) ::_exit(127);  // the other one reports why
     ::setsid();
     skipping_ = true;
     return 0;

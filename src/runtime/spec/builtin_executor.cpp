@@ -74,8 +74,9 @@ class PlanCompiler {
       if (ns["type"].as_string() == "user") userns_path_ = ns["path"].as_string();
       if (ns["type"].as_string() == "cgroup") has_cgroup_namespace_ = true;
     }
-    const Value& first = config["linux"]["uidMappings"][std::size_t{0}];
-    if (!userns_path_.empty()) host_id_base_ = static_cast<std::uint64_t>(first["hostID"].as_int());
+    const Value& uid_mapping = config["linux"]["uidMappings"][std::size_t{0}];
+    if (!userns_path_.empty())
+      host_id_base_ = static_cast<std::uint64_t>(uid_mapping["hostID"].as_int());
   }
 
   Result<LaunchPlan> container() {
@@ -105,10 +106,10 @@ class PlanCompiler {
     for (const auto& p : config_["linux"]["maskedPaths"].items()) {
       steps_.begin(Step::mask).text(p.as_string());
     }
-    const Value& first = config_["process"];
-    if (!first["terminal"].as_bool()) chown_stdio(first);
+    const Value& init_process = config_["process"];
+    if (!init_process["terminal"].as_bool()) chown_stdio(init_process);
     if (!userns_path_.empty()) enter_user_namespace();
-    SKIFF_CHECK(process(first, true, config_["root"]["readonly"].as_bool()));
+    SKIFF_CHECK(process(init_process, true, config_["root"]["readonly"].as_bool()));
     plan_.steps = steps_.finish();
     return std::move(plan_);
   }
@@ -120,7 +121,7 @@ class PlanCompiler {
     steps_.begin(Step::session);
     if (!process_object["terminal"].as_bool()) chown_stdio(process_object);
     set_security_labels(process_object);
-    steps_.begin(Step::join_root)
+    steps_.begin(Step::join_container)
         .number(CLONE_NEWNS | CLONE_NEWNET | CLONE_NEWIPC | CLONE_NEWUTS |
                 (has_cgroup_namespace_ ? CLONE_NEWCGROUP : 0U) |
                 (userns_path_.empty() ? 0U : CLONE_NEWUSER));

@@ -66,7 +66,7 @@ TEST_CASE("samples: the steps of a launch plan") {
                           pin,
                           stdio_owner,
                           exec,
-                          join_root,
+                          join_container,
                           session,
                           make_directory,
                           tmpfs_root,

@@ -390,8 +390,8 @@ TEST_CASE("an exec process inherits the container's settings") {
   std::string_view payload;
   while (reader.next(step, payload)) steps.push_back(step);
   CHECK(steps.front() == Step::join_cgroup);
-  CHECK(index_of(steps, Step::join_cgroup) < index_of(steps, Step::join_root));
-  CHECK(index_of(steps, Step::join_root) < index_of(steps, Step::terminal));
+  CHECK(index_of(steps, Step::join_cgroup) < index_of(steps, Step::join_container));
+  CHECK(index_of(steps, Step::join_container) < index_of(steps, Step::terminal));
   CHECK(index_of(steps, Step::seccomp) < std::ssize(steps));
   CHECK(index_of(steps, Step::pivot) == std::ssize(steps));
   CHECK(steps.back() == Step::exec);
