@@ -4,6 +4,7 @@
 
 #include "skiff/api/codec.hpp"
 #include "skiff/api/emulation.hpp"
+#include "skiff/api/views/diagnostics.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/log.hpp"
 
@@ -17,10 +18,11 @@ Task<Result<api::Release>> request_release(client::HttpClient* client) {
   request.url = "/version";
   request.timeout = 10s;
   SKIFF_CO_TRY(const http::ClientResponse response, co_await client->request(std::move(request)));
-  SKIFF_CO_TRY(const api::Value version, api::parse_json(response.body));
+  SKIFF_CO_TRY(const api::Value document, api::parse_json(response.body));
+  const api::diagnosticsv1::VersionInfo version(document);
   // The gitVersion of a kube-apiserver is that of its binary, whatever it emulates.
-  const std::string& emulated = version["emulationMinor"].as_string();
-  co_return api::release_of(emulated.empty() ? version["gitVersion"].as_string() : "1." + emulated);
+  const std::string& emulated = version.emulation_minor();
+  co_return api::release_of(emulated.empty() ? version.git_version() : "1." + emulated);
 }
 
 }  // namespace
