@@ -18,29 +18,29 @@ using Names = std::initializer_list<std::string_view>;
 constexpr const char* kVersion = "kubescheduler.config.k8s.io/v1";
 
 constexpr std::string_view kMultiPoint = "multiPoint";
-constexpr std::string_view kPoints[] = {"preEnqueue", "queueSort", "preFilter", "filter",
-                                        "postFilter", "preScore",  "score",     "reserve",
-                                        "permit",     "preBind",   "bind",      "postBind"};
+constexpr std::string_view kExtensionPoints[] = {
+    "preEnqueue", "queueSort", "preFilter", "filter",  "postFilter", "preScore",
+    "score",      "reserve",   "permit",    "preBind", "bind",       "postBind"};
 
-const PluginRef kDefaults[] = {{"SchedulingGates"},
-                               {"PrioritySort"},
-                               {"NodeUnschedulable"},
-                               {"NodeName"},
-                               {"TaintToleration", 3},
-                               {"NodeAffinity", 2},
-                               {"NodePorts"},
-                               {"NodeResourcesFit"},
-                               {"VolumeRestrictions"},
-                               {"NodeVolumeLimits"},
-                               {"VolumeBinding"},
-                               {"VolumeZone"},
-                               {"PodTopologySpread", 2},
-                               {"InterPodAffinity", 2},
-                               {"DynamicResources", 2},
-                               {"DefaultPreemption"},
-                               {"NodeResourcesBalancedAllocation"},
-                               {"ImageLocality"},
-                               {"DefaultBinder"}};
+const PluginRef kDefaultPlugins[] = {{"SchedulingGates"},
+                                     {"PrioritySort"},
+                                     {"NodeUnschedulable"},
+                                     {"NodeName"},
+                                     {"TaintToleration", 3},
+                                     {"NodeAffinity", 2},
+                                     {"NodePorts"},
+                                     {"NodeResourcesFit"},
+                                     {"VolumeRestrictions"},
+                                     {"NodeVolumeLimits"},
+                                     {"VolumeBinding"},
+                                     {"VolumeZone"},
+                                     {"PodTopologySpread", 2},
+                                     {"InterPodAffinity", 2},
+                                     {"DynamicResources", 2},
+                                     {"DefaultPreemption"},
+                                     {"NodeResourcesBalancedAllocation"},
+                                     {"ImageLocality"},
+                                     {"DefaultBinder"}};
 
 Result<void> check_fields(api::View view, const std::string& path, Names known) {
   const Value& document = view.json();
@@ -57,7 +57,7 @@ Result<void> check_fields(api::View view, const std::string& path, Names known) 
 void remove(std::vector<PluginRef>& from, api::ListView<kubeschedulerv1::Plugin> disabled) {
   for (const auto item : disabled) {
     const std::string& name = item.name();
-    std::erase_if(from, [&](const PluginRef& use) { return name == "*" || use.name == name; });
+    std::erase_if(from, [&](const PluginRef& ref) { return name == "*" || ref.name == name; });
   }
 }
 
@@ -71,12 +71,12 @@ std::vector<PluginRef> enabled(kubeschedulerv1::PluginSet set) {
 
 // A plugin that is already enabled keeps its position and takes the new weight.
 void merge(std::vector<PluginRef>& into, const std::vector<PluginRef>& more) {
-  for (const PluginRef& use : more) {
-    const auto at = std::ranges::find(into, use.name, &PluginRef::name);
+  for (const PluginRef& ref : more) {
+    const auto at = std::ranges::find(into, ref.name, &PluginRef::name);
     if (at == into.end()) {
-      into.push_back(use);
+      into.push_back(ref);
     } else {
-      *at = use;
+      *at = ref;
     }
   }
 }
@@ -97,23 +97,24 @@ Result<void> read_plugins(api::MapView<kubeschedulerv1::PluginSet> plugins, cons
                           Profile& out) {
   for (const api::Member& m : plugins.members()) {
     const std::string point(m.name);
-    if (point != kMultiPoint && std::ranges::find(kPoints, point) == std::end(kPoints)) {
+    if (point != kMultiPoint &&
+        std::ranges::find(kExtensionPoints, point) == std::end(kExtensionPoints)) {
       return bad_request("strict decoding error: unknown field \"" + path + "." + point + "\"");
     }
     SKIFF_CHECK(check_set(kubeschedulerv1::PluginSet(m.value), path + "." + point));
   }
-  std::vector<PluginRef> multi_point(std::begin(kDefaults), std::end(kDefaults));
+  std::vector<PluginRef> multi_point(std::begin(kDefaultPlugins), std::end(kDefaultPlugins));
   remove(multi_point, plugins[kMultiPoint].disabled());
   merge(multi_point, enabled(plugins[kMultiPoint]));
-  for (const std::string_view point : kPoints) {
+  for (const std::string_view point : kExtensionPoints) {
     std::vector<PluginRef> rest = multi_point;
     remove(rest, plugins[point].disabled());
     // Plugins enabled explicitly for this extension point come first.
-    std::vector<PluginRef> uses = enabled(plugins[point]);
-    for (const PluginRef& use : rest) {
-      if (std::ranges::find(uses, use.name, &PluginRef::name) == uses.end()) uses.push_back(use);
+    std::vector<PluginRef> refs = enabled(plugins[point]);
+    for (const PluginRef& ref : rest) {
+      if (std::ranges::find(refs, ref.name, &PluginRef::name) == refs.end()) refs.push_back(ref);
     }
-    out.plugins.insert_or_assign(std::string(point), std::move(uses));
+    out.plugins.insert_or_assign(std::string(point), std::move(refs));
   }
   return {};
 }
@@ -215,12 +216,11 @@ Result<ExtenderOptions> read_extender(kubeschedulerv1::Extender v,
   }
   out.node_cache_capable = v.node_cache_capable();
   out.ignorable = v.ignorable();
-  out.tls = v.enable_https() || out.url.starts_with("https://");
   SKIFF_CHECK(read_tls(v.tls_config(), read, out));
   for (const auto managed : v.managed_resources()) {
     SKIFF_CHECK(
         check_fields(managed, "extenders.managedResources", {"name", "ignoredByScheduler"}));
-    out.resources.push_back(managed.name());
+    out.managed_resources.push_back(managed.name());
     if (managed.ignored_by_scheduler()) {
       out.ignored_resources.push_back(managed.name());
     }
@@ -231,8 +231,9 @@ Result<ExtenderOptions> read_extender(kubeschedulerv1::Extender v,
 }  // namespace
 
 Profile::Profile() {
-  for (const std::string_view point : kPoints) {
-    plugins.emplace(point, std::vector<PluginRef>(std::begin(kDefaults), std::end(kDefaults)));
+  for (const std::string_view point : kExtensionPoints) {
+    plugins.emplace(point,
+                    std::vector<PluginRef>(std::begin(kDefaultPlugins), std::end(kDefaultPlugins)));
   }
 }
 
@@ -262,15 +263,16 @@ Result<Configuration> Configuration::parse(const Value& json, const ReadPem& rea
     }
     out.extenders.push_back(std::move(options));
   }
-  const std::int64_t first =
+  const std::int64_t initial_backoff_seconds =
       document.has_pod_initial_backoff_seconds() ? document.pod_initial_backoff_seconds() : 1;
-  const std::int64_t longest =
+  const std::int64_t max_backoff_seconds =
       document.has_pod_max_backoff_seconds() ? document.pod_max_backoff_seconds() : 10;
-  if (first < 1) return bad_request("podInitialBackoffSeconds: must be greater than 0");
-  if (longest < first)
+  if (initial_backoff_seconds < 1)
+    return bad_request("podInitialBackoffSeconds: must be greater than 0");
+  if (max_backoff_seconds < initial_backoff_seconds)
     return bad_request("podMaxBackoffSeconds: must not be less than podInitialBackoffSeconds");
-  out.initial_backoff = std::chrono::seconds(first);
-  out.max_backoff = std::chrono::seconds(longest);
+  out.initial_backoff = std::chrono::seconds(initial_backoff_seconds);
+  out.max_backoff = std::chrono::seconds(max_backoff_seconds);
   return out;
 }
 

@@ -53,8 +53,8 @@ Extender::Extender(Env env, ExtenderOptions options)
     : options_(std::move(options)), client_(env, client_options(options_)) {}
 
 bool Extender::is_interested(const PodInfo& pod) const {
-  return options_.resources.empty() ||
-         std::ranges::any_of(options_.resources, [&](const std::string& name) {
+  return options_.managed_resources.empty() ||
+         std::ranges::any_of(options_.managed_resources, [&](const std::string& name) {
            return pod.requests.scalar.contains(name);
          });
 }

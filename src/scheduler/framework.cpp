@@ -66,21 +66,21 @@ std::size_t select_host(const std::vector<std::int64_t>& totals, std::uint64_t t
 Framework::Framework(const Storage* storage) : Framework(make(Profile(), storage, {}).value()) {}
 
 Result<Framework> Framework::make(const Profile& profile, const Storage* storage,
-                                  const std::map<std::string, PluginFactory>& out_of_tree) {
+                                  const std::map<std::string, PluginFactory>& extra_factories) {
   Framework out{Empty()};
   out.percentage_ = profile.percentage_of_nodes_to_score;
   out.default_preemption_ = profile.uses("postFilter", "DefaultPreemption");
   std::set<std::string> created;
-  for (const auto& [point, uses] : profile.plugins) {
-    for (const PluginRef& use : uses) {
-      if (!created.insert(use.name).second) continue;
-      const auto args = profile.args.find(use.name);
+  for (const auto& [point, refs] : profile.plugins) {
+    for (const PluginRef& ref : refs) {
+      if (!created.insert(ref.name).second) continue;
+      const auto args = profile.args.find(ref.name);
       const api::Value none;
       const api::Value& configured = args != profile.args.end() ? args->second : none;
-      const auto custom = out_of_tree.find(use.name);
-      auto plugin = custom != out_of_tree.end() ? custom->second(configured)
-                                                : plugins::make(use.name, configured, storage);
-      if (!plugin) return annotate(plugin.error(), profile.scheduler_name + ": " + use.name);
+      const auto custom = extra_factories.find(ref.name);
+      auto plugin = custom != extra_factories.end() ? custom->second(configured)
+                                                    : plugins::make(ref.name, configured, storage);
+      if (!plugin) return annotate(plugin.error(), profile.scheduler_name + ": " + ref.name);
       if (*plugin == nullptr) continue;  // built into the scheduler
       (*plugin)->set_slot(out.plugins_.size());
       out.plugins_.push_back(std::move(*plugin));
@@ -121,8 +121,8 @@ void Framework::register_plugin(const Profile& profile, Plugin* plugin) {
   if (post_filter != nullptr && profile.uses("postFilter", name))
     post_filter_plugins_.push_back(post_filter);
   if (const auto* scorer = dynamic_cast<ScorePlugin*>(plugin)) {
-    for (const PluginRef& use : profile.plugins.at("score")) {
-      if (use.name == name) score_plugins_.push_back({scorer, use.weight});
+    for (const PluginRef& ref : profile.plugins.at("score")) {
+      if (ref.name == name) score_plugins_.push_back({scorer, ref.weight});
     }
   }
   auto* binding = dynamic_cast<BindingCyclePlugin*>(plugin);

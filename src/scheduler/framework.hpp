@@ -40,9 +40,9 @@ class Framework {
   // outlive this object.
   explicit Framework(const Storage* storage = nullptr);
   // Fails with bad_request if the profile misconfigures a plugin or names one that is neither built
-  // in nor in `out_of_tree`.
+  // in nor in `extra_factories`.
   static Result<Framework> make(const Profile& profile, const Storage* storage,
-                                const std::map<std::string, PluginFactory>& out_of_tree);
+                                const std::map<std::string, PluginFactory>& extra_factories);
 
   // Selects the best node for `pod`. Ties are broken by `tie_breaker` (any number). Leaves the
   // snapshot unchanged.

@@ -76,7 +76,7 @@ const api::ResourceOptions& scoring_defaults() {
   return options;
 }
 
-void collect_ports(corev1::PodSpec spec, std::vector<HostPort>& out) {
+void collect_host_ports(corev1::PodSpec spec, std::vector<HostPort>& out) {
   const auto collect = [&](corev1::Container container) {
     for (const corev1::ContainerPort p : container.ports()) {
       if (p.host_port() <= 0) continue;
@@ -189,7 +189,7 @@ PodInfo::PodInfo(Ptr<corev1::Pod> source) : object(std::move(source)) {
   labels = pod.labels().json();
   requests = to_resources(api::pod_requests(pod.json()));
   nonzero_requests = to_resources(api::pod_requests(pod.json(), scoring_defaults()));
-  collect_ports(spec, host_ports);
+  collect_host_ports(spec, host_ports);
   pvc_names = pvc_names_of(pod);
   for (const auto containers : {spec.init_containers(), spec.containers()}) {
     for (const corev1::Container c : containers) images.push_back(with_tag(c.image()));

@@ -25,8 +25,8 @@ class SchedulingQueue {
   // Call before the first pod is added. Null sorts by priority.
   void sort_by(const QueueSortPlugin* plugin) { active_queue_ = ActiveQueue(Order{plugin}); }
 
-  // An unschedulable pod is requeued only if its spec, labels or annotations changed, and so not by
-  // the scheduler's own status updates.
+  // An unschedulable pod is requeued only if its spec, labels, annotations or deletion changed, and
+  // so not by the scheduler's own status updates.
   void add_or_update(PodInfoPtr pod);
   void remove(const std::string& uid);
 

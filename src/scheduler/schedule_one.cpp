@@ -12,7 +12,7 @@ ScheduleResult Scheduler::Impl::schedule_pod(ProfileState& profile, const PodInf
                                              std::uint64_t tie_breaker) {
   const TimePoint start = env_.clock->now();
   ScheduleResult result = profile.cycles->cycle_for(pod).schedule_pod(tie_breaker);
-  latency_.observe(std::chrono::duration<double>(env_.clock->now() - start).count());
+  algorithm_duration_.observe(std::chrono::duration<double>(env_.clock->now() - start).count());
   return result;
 }
 
@@ -121,7 +121,7 @@ void Scheduler::Impl::handle_result(ProfileState& profile, const PodInfoPtr& pod
     // A pod that waits for volumes stays assumed until its next attempt, because they may tie it to
     // this node.
     snapshot_.assume_pod(pod, node);
-    if (set_selected_node(pod, node, batch)) return;
+    if (defer_until_volumes_bound(pod, node, batch)) return;
     if (binds_individually(profile, *pod)) {
       // Reserve runs now, so that the next pod is not given the same resources.
       for (BindingCyclePlugin* plugin : profile.framework.binding_plugins(*pod))
@@ -151,8 +151,8 @@ void Scheduler::Impl::handle_result(ProfileState& profile, const PodInfoPtr& pod
 
 // Sets the selected node on WaitForFirstConsumer PVCs. Returns true if the pod has to wait until
 // they are bound.
-bool Scheduler::Impl::set_selected_node(const PodInfoPtr& pod, const std::string& node,
-                                        Batch& batch) {
+bool Scheduler::Impl::defer_until_volumes_bound(const PodInfoPtr& pod, const std::string& node,
+                                                Batch& batch) {
   if (pod->pvc_names.empty()) return false;
   const PodVolumeClaims claims = storage_.claims_of(*pod);
   if (claims.all_bound()) return false;

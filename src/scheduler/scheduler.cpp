@@ -63,9 +63,10 @@ Scheduler::Impl::Impl(Env env, client::Client& client, client::InformerFactory& 
           [this](const auto& old, const auto& now) { on_resource_claim(old, now); },
           [this] { on_devices_changed(); }),
       queue_(env, options_.configuration.initial_backoff, options_.configuration.max_backoff),
-      latency_(env.metrics->histogram("scheduler_scheduling_algorithm_duration_seconds",
-                                      "Time in seconds to schedule one pod, excluding binding.",
-                                      {1e-5, 1e-4, 1e-3, 1e-2, 1e-1, 1})),
+      algorithm_duration_(
+          env.metrics->histogram("scheduler_scheduling_algorithm_duration_seconds",
+                                 "Time in seconds to schedule one pod, excluding binding.",
+                                 {1e-5, 1e-4, 1e-3, 1e-2, 1e-1, 1})),
       pending_(
           env.metrics->gauge("scheduler_pending_pods", "Number of pods waiting to be scheduled.")),
       time_to_schedule_(env.metrics->histogram(
@@ -205,8 +206,8 @@ void Scheduler::Impl::on_resource_claim(const Ptr<resourcev1::ResourceClaim>& ol
 }
 
 ProfileState* Scheduler::Impl::profile_state_of(const std::string& scheduler_name) {
-  const auto at =
-      std::ranges::find(profile_states_, scheduler_name, [](const auto& l) { return l->name; });
+  const auto at = std::ranges::find(profile_states_, scheduler_name,
+                                    [](const auto& state) { return state->name; });
   return at != profile_states_.end() ? at->get() : nullptr;
 }
 
@@ -285,14 +286,14 @@ Task<void> Scheduler::Impl::run() {
         continue;
       }
       // Set if the pod has waited for its volumes.
-      const std::string reserved = snapshot_.assumed_node_of(pod->uid);
+      const std::string assumed_node = snapshot_.assumed_node_of(pod->uid);
       try {
         snapshot_.forget_pod(pod->uid);
         if (uses_extenders(*pod)) {
           // The earlier pods of the batch need not wait for the extender.
           Batch ready = std::exchange(batch, Batch());
           co_await write(std::move(ready));
-        } else if (reserved.empty() && !devices_.needs_devices(*pod)) {
+        } else if (assumed_node.empty() && !devices_.needs_devices(*pod)) {
           handle_result(*profile, pod, schedule_pod(*profile, pod, env_.random->next()), batch);
           continue;
         }
@@ -313,7 +314,7 @@ Task<void> Scheduler::Impl::run() {
         finish_binding(pod, "", error);
       }
       devices_.end_attempt();
-      if (!reserved.empty() && snapshot_.assumed_node_of(pod->uid) != reserved)
+      if (!assumed_node.empty() && snapshot_.assumed_node_of(pod->uid) != assumed_node)
         queue_.move_to_active_or_backoff(cluster_event::pod_deleted);
     }
     co_await write(std::move(batch));
@@ -353,12 +354,13 @@ Scheduler::Scheduler(Env env, client::Client& client, client::InformerFactory& i
 Scheduler::~Scheduler() = default;
 
 Result<void> Scheduler::check(const Options& options) {
-  std::set<std::string> orders;
+  std::set<std::string> queue_sort_names;
   for (const Profile& profile : options.configuration.profiles) {
     SKIFF_TRY(const Framework framework, Framework::make(profile, nullptr, options.plugins));
-    orders.emplace(framework.queue_sort_plugin() ? framework.queue_sort_plugin()->name() : "");
+    queue_sort_names.emplace(framework.queue_sort_plugin() ? framework.queue_sort_plugin()->name()
+                                                           : "");
   }
-  if (orders.size() > 1)
+  if (queue_sort_names.size() > 1)
     return Error{Code::bad_request, "queueSort: must be the same in all profiles"};
   return {};
 }

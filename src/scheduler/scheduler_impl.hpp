@@ -81,7 +81,7 @@ class Scheduler::Impl {
                                                       ScheduleResult result);
   void handle_result(ProfileState& profile, const PodInfoPtr& pod, ScheduleResult result,
                      Batch& batch);
-  bool set_selected_node(const PodInfoPtr& pod, const std::string& node, Batch& batch);
+  bool defer_until_volumes_bound(const PodInfoPtr& pod, const std::string& node, Batch& batch);
   std::string preempt(ProfileState& profile, const PodInfoPtr& pod, const ScheduleResult& result,
                       std::string& message, Batch& batch);
   bool waits_for_victims(const PodInfo& pod) const;
@@ -109,7 +109,7 @@ class Scheduler::Impl {
   DisruptionBudgets budgets_;
   SchedulingQueue queue_;
   TaskGroup* tasks_ = nullptr;
-  metrics::Histogram& latency_;
+  metrics::Histogram& algorithm_duration_;
   metrics::Gauge& pending_;
   metrics::Histogram& time_to_schedule_;
   AttemptMetrics scheduled_;

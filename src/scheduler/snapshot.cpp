@@ -265,7 +265,7 @@ api::LabelSelector Snapshot::service_selector_of(const PodInfo& pod) const {
   return out;
 }
 
-const PodCountsByNode& Snapshot::pods_of_controller(const std::string& controller_uid) const {
+const PodCountsByNode& Snapshot::pod_counts_of_controller(const std::string& controller_uid) const {
   static const PodCountsByNode kNone;
   const auto it = pods_by_controller_.find(controller_uid);
   return it != pods_by_controller_.end() ? it->second : kNone;

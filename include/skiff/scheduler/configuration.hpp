@@ -46,9 +46,8 @@ struct ExtenderOptions {
   bool node_cache_capable = false;  // nodeCacheCapable: send only node names
   bool ignorable = false;           // if it is unreachable, pods are scheduled without it
   // managedResources: it is called only for pods that request one of these. Empty: for all pods.
-  std::vector<std::string> resources;
+  std::vector<std::string> managed_resources;
   std::vector<std::string> ignored_resources;  // accounted for only by the extender
-  bool tls = false;
   bool insecure = false;
   std::string server_name;
   std::string ca;  // PEM; "" for the system's

@@ -173,8 +173,8 @@ class ScorePlugin : public virtual Plugin {
                                std::vector<std::int64_t>&) const {}
 };
 
-// The extension points that follow the selection of a node, in their order. A profile that enables
-// the plugin at reserve, permit, preBind or bind enables all of them.
+// Upstream's ReservePlugin, PermitPlugin, PreBindPlugin, BindPlugin and PostBindPlugin in one. A
+// profile that enables the plugin at reserve, permit, preBind or bind enables all of them.
 class BindingCyclePlugin : public virtual Plugin {
  public:
   // Returns true if the plugin applies to the pod. Pods to which none applies are bound in one

@@ -26,7 +26,7 @@ struct NodeInfo {
   std::vector<Taint> taints;
   bool unschedulable = false;
   Resources allocatable;
-  std::vector<HostPort> reserved_ports;                  // that skiff itself uses
+  std::vector<HostPort> reserved_ports;                  // of skiff and LoadBalancer Services
   std::unordered_map<std::string, std::int64_t> images;  // name -> bytes
 
   std::vector<PodInfoPtr> pods;
@@ -125,7 +125,7 @@ class Snapshot {
   void remove_service(const api::NamespacedName& key) { set_service(key, {}); }
   // Returns the merged selectors of all Services that match the pod; empty if none does.
   api::LabelSelector service_selector_of(const PodInfo& pod) const;
-  const PodCountsByNode& pods_of_controller(const std::string& controller_uid) const;
+  const PodCountsByNode& pod_counts_of_controller(const std::string& controller_uid) const;
   std::size_t zone_count() const noexcept { return zones_.size(); }
 
   const std::vector<NodeInfo*>& nodes() const noexcept { return nodes_; }

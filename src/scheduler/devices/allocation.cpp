@@ -66,7 +66,7 @@ void add_missing(api::ListView<corev1::NodeSelectorRequirement> from,
 }
 
 // Returns the term that selects the nodes on which all the devices are available. It is empty if
-// all nodes do.
+// they are available on all nodes.
 Document<corev1::NodeSelectorTerm> node_selector_term(const std::vector<SelectedDevice>& selected,
                                                       const std::string& node) {
   Document<corev1::NodeSelectorTerm> term;

@@ -53,7 +53,7 @@ struct DeviceSearch {
     pools = inventory.pools_of(node);
     for (const Pool& pool : pools) {
       for (const Slice* slice : pool.all) charge_search(1 + 2 * slice->devices.size());
-      if (!pool.problem.empty()) continue;
+      if (!pool.unusable_reason.empty()) continue;
       for (const Slice* slice : pool.slices) {
         for (const Device& device : slice->devices) {
           if (device.availability.includes(node)) candidates.push_back({&pool, slice, &device});
@@ -345,14 +345,14 @@ Result<DeviceSelection> Allocator::allocate(const NodeInfo& node) {
   const std::size_t tries = std::min(kMaxTries, tries_left_);
   DeviceSearch search(inventory_, allocated_, claims_, node, tries);
   for (const Pool& pool : search.pools) {
-    if (pool.problem.empty()) continue;
+    if (pool.unusable_reason.empty()) continue;
     for (const ClaimRequests& claim : claims_) {
       for (const auto& alternatives : claim.requests) {
         if (std::ranges::none_of(alternatives, &DeviceRequest::all)) continue;
         return bad_request("claim " + claim.claim->key().to_string() + ", request " +
                            alternatives.front().parent_name +
                            ": asks for all devices, but resource pool " + pool.name +
-                           " cannot be used: " + pool.problem);
+                           " cannot be used: " + pool.unusable_reason);
       }
     }
   }
@@ -364,9 +364,9 @@ Result<DeviceSelection> Allocator::allocate(const NodeInfo& node) {
   if (found) return std::move(search.selection);
   if (search.error) return *search.error;
   for (const Pool& pool : search.pools) {
-    if (!pool.problem.empty() && !pool.incomplete) {
+    if (!pool.unusable_reason.empty() && !pool.incomplete) {
       return Error{Code::unavailable,
-                   "resource pool " + pool.name + " is invalid: " + pool.problem};
+                   "resource pool " + pool.name + " is invalid: " + pool.unusable_reason};
     }
   }
   return Error{Code::not_found, "cannot allocate all claims"};

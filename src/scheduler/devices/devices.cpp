@@ -100,7 +100,7 @@ Devices::Devices(Env env, client::Client& client, client::InformerFactory& infor
     return extended ? std::vector<std::string>{owner.uid()} : std::vector<std::string>();
   });
   classes_.add_handler([this](const auto&, const auto&) {
-    resources_ = api::extended_resource_classes(classes_.untyped().in_namespace(""));
+    extended_resources_ = api::extended_resource_classes(classes_.untyped().in_namespace(""));
     devices_changed_();
   });
   using SlicePtr = Ptr<resourcev1::ResourceSlice>;
@@ -177,8 +177,8 @@ void Devices::on_claim(const ClaimPtr& old, const ClaimPtr& now) {
 ResourceClasses Devices::requested_extended_resources(const PodInfo& pod) const {
   ResourceClasses out;
   for (const auto& [resource, amount] : pod.requests.scalar) {
-    const auto known = resources_.find(resource);
-    if (amount > 0 && known != resources_.end()) out.insert(*known);
+    const auto known = extended_resources_.find(resource);
+    if (amount > 0 && known != extended_resources_.end()) out.insert(*known);
   }
   return out;
 }
@@ -198,7 +198,7 @@ std::vector<std::string> Devices::claim_names(corev1::Pod pod) {
   return out;
 }
 
-std::string Devices::missing_claim(corev1::Pod pod) const {
+std::string Devices::missing_claim_reason(corev1::Pod pod) const {
   for (const auto entry : pod.spec().resource_claims()) {
     const auto name = claim_name(pod, entry);
     if (name && name->empty()) {
@@ -211,7 +211,7 @@ std::string Devices::missing_claim(corev1::Pod pod) const {
 
 PodDeviceClaims Devices::claims_for(const PodInfo& pod) const {
   PodDeviceClaims out;
-  out.unschedulable_reason = missing_claim(*pod.object);
+  out.unschedulable_reason = missing_claim_reason(*pod.object);
   for (const Ptr<ResourceClaim>& claim : claims_.by_index(kExtendedClaimsByPod, pod.uid)) {
     if (claim->status().has_allocation())
       out.unschedulable_reason = "devices of an earlier attempt are being deallocated";

@@ -48,7 +48,7 @@ class Devices {
   static std::vector<std::string> claim_names(corev1::Pod pod);
 
   // The extended resources that DeviceClasses provide.
-  const ResourceClasses& extended_resources() const noexcept { return resources_; }
+  const ResourceClasses& extended_resources() const noexcept { return extended_resources_; }
   // Whether the pod has ResourceClaims or requests one of extended_resources().
   bool needs_devices(const PodInfo& pod) const;
 
@@ -56,7 +56,7 @@ class Devices {
   void set_binding_timeout(Duration timeout) { binding_timeout_ = timeout; }
 
   // Describes the first of the pod's claims that does not exist; "" if all do.
-  std::string missing_claim(corev1::Pod pod) const;
+  std::string missing_claim_reason(corev1::Pod pod) const;
   PodDeviceClaims claims_for(const PodInfo& pod) const;
   // Covers the unallocated claims, and the extended resources in `lacking`, which a node does not
   // advertise. Fails like read_requests().
@@ -110,7 +110,7 @@ class Devices {
   ClaimHandler claim_changed_;
   std::function<void()> devices_changed_;
   Duration binding_timeout_ = std::chrono::minutes(10);
-  ResourceClasses resources_;
+  ResourceClasses extended_resources_;
   Inventory inventory_;
   AllocatedDevices allocated_;
   std::map<std::string, Reservation> reservations_;  // by the claim's uid

@@ -25,7 +25,7 @@ class RequestBuilder {
                  std::string name)
       : containers_(std::move(containers)),
         init_count_(init_count),
-        name_(std::move(name)),
+        resource_(std::move(name)),
         long_running_(containers_.size()) {}
 
   void build() {
@@ -57,7 +57,7 @@ class RequestBuilder {
  private:
   std::int64_t wanted(std::size_t i) const {
     const auto quantity =
-        api::Quantity::parse(containers_[i].resources().requests()[name_].as_string());
+        api::Quantity::parse(containers_[i].resources().requests()[resource_].as_string());
     return quantity ? quantity->value() : 0;
   }
 
@@ -68,7 +68,7 @@ class RequestBuilder {
     for (const auto [name, amount] : containers_[i].resources().requests())
       names.emplace_back(name);
     std::ranges::sort(names);
-    const auto place = std::ranges::find(names, name_) - names.begin();
+    const auto place = std::ranges::find(names, resource_) - names.begin();
     return {"container-" + std::to_string(i) + "-request-" + std::to_string(place),
             wanted(i) - have};
   }
@@ -88,15 +88,15 @@ class RequestBuilder {
     mappings_.emplace_back()
         .edit()
         .set_container_name(containers_[i].name())
-        .set_resource_name(name_)
+        .set_resource_name(resource_)
         .set_request_name(request);
   }
 
   std::vector<corev1::Container> containers_;  // the init containers first
   std::size_t init_count_;
-  std::string name_;
+  std::string resource_;
   std::vector<Request> long_running_;  // for long-running containers, by index
-  Request shared_by_init_;             // shared by all other containers
+  Request shared_by_init_;             // shared by the other init containers
   std::vector<Mapping> mappings_;
 };
 

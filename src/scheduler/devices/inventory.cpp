@@ -33,11 +33,11 @@ const Result<api::DeviceSelector>& compiled(const std::string& expression, std::
 }
 
 // Returns the slice's key in Inventory::by_node_. Devices of any node may consume its counters.
-std::string node_of(const Slice& slice) {
+std::string node_index_key(const Slice& slice) {
   return slice.counters.empty() ? slice.object->spec().node_name() : "";
 }
 
-std::string find_problem(const Pool& pool) {
+std::string validate_pool(const Pool& pool) {
   std::set<std::string_view> names;
   for (const Slice* slice : pool.slices) {
     for (const Device& device : slice->devices) {
@@ -173,7 +173,7 @@ void Inventory::set(const Ptr<resourcev1::ResourceSlice>& object) {
   Slice slice(with_taints(object));
   slice.published = object;
   const std::string pool = slice.driver + "/" + slice.pool;
-  ++by_node_[node_of(slice)][pool];
+  ++by_node_[node_index_key(slice)][pool];
   pool_of_.emplace(object->name(), pool);
   pools_[pool].emplace(object->name(), std::move(slice));
 }
@@ -183,7 +183,7 @@ void Inventory::remove(const std::string& name) {
   if (known == pool_of_.end()) return;
   const auto pool = pools_.find(known->second);
   const auto slice = pool->second.find(name);
-  const auto node = by_node_.find(node_of(slice->second));
+  const auto node = by_node_.find(node_index_key(slice->second));
   const auto count = node->second.find(pool->first);
   if (--count->second == 0) node->second.erase(count);
   if (node->second.empty()) by_node_.erase(node);
@@ -216,7 +216,7 @@ std::vector<Pool> Inventory::pools_of(const NodeInfo& node) const {
     }
     if (pool.slices.empty()) continue;
     pool.incomplete = static_cast<std::int64_t>(pool.all.size()) != pool.all.front()->count;
-    pool.problem = pool.incomplete ? "it is being updated" : find_problem(pool);
+    pool.unusable_reason = pool.incomplete ? "it is being updated" : validate_pool(pool);
     (has_binding_conditions(pool) ? later : out).push_back(std::move(pool));
   }
   std::ranges::move(later, std::back_inserter(out));

@@ -78,7 +78,7 @@ struct Slice {
 // A driver's pool as one node sees it.
 struct Pool {
   std::string name;                  // "driver/pool"
-  std::string problem;               // why nothing can be allocated from it, or ""
+  std::string unusable_reason;       // why nothing can be allocated from it, or ""
   bool incomplete = false;           // the driver is still writing it
   std::vector<const Slice*> slices;  // with devices for the node
   std::vector<const Slice*> all;     // of the newest generation

@@ -3,17 +3,17 @@
 namespace skiff::scheduler::plugins {
 
 Status DynamicResources::pre_enqueue(const PodInfo& pod) const {
-  std::string reason = devices_.missing_claim(*pod.object);
+  std::string reason = devices_.missing_claim_reason(*pod.object);
   if (reason.empty()) return Status::success();
   return Status::unschedulable_and_unresolvable(std::move(reason));
 }
 
 void DynamicResources::pre_filter(CycleState& cycle, const PodInfo& pod, const Snapshot&) const {
-  last_.reset();
+  last_attempt_.reset();
   if (!devices_.needs_devices(pod)) return;
-  last_ = devices_.attempt_for(pod);
+  last_attempt_ = devices_.attempt_for(pod);
   auto state = std::make_unique<State>();
-  state->attempt = last_;
+  state->attempt = last_attempt_;
   cycle.write(slot_, std::move(state));
 }
 
@@ -70,7 +70,7 @@ void DynamicResources::normalize_score(const CycleState&, const PodInfo&,
 }
 
 void DynamicResources::reserve(const PodInfo& pod, const std::string& node) {
-  const std::shared_ptr<DeviceAttempt> attempt = std::move(last_);
+  const std::shared_ptr<DeviceAttempt> attempt = std::move(last_attempt_);
   if (!attempt || attempt->pod_uid() != pod.uid) return;
   const DeviceAttempt::Outcome* found = attempt->outcome(node);
   if (found && found->selection) devices_.reserve(pod, node, *found->allocator, *found->selection);

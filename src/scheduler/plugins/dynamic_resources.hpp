@@ -41,7 +41,7 @@ class DynamicResources final : public PreEnqueuePlugin,
 
   Devices& devices_;
   // The attempt of the last pre_filter(), for reserve(), which has no CycleState.
-  mutable std::shared_ptr<DeviceAttempt> last_;
+  mutable std::shared_ptr<DeviceAttempt> last_attempt_;
 };
 
 }  // namespace skiff::scheduler::plugins

@@ -73,7 +73,7 @@ void InterPodAffinity::update_with_pod(CycleState& cycle, const PodInfo& pod, co
     const std::string& key = term.topology_key;
     into.try_emplace(key, snapshot, key).first->second.add(node, delta * weight);
   };
-  const auto preferences = [&](const PodInfo& of, const PodInfo& target) {
+  const auto weigh_preferred_terms = [&](const PodInfo& of, const PodInfo& target) {
     for (const auto& t : of.preferred_affinity_terms) weigh(state.preferred, t, target, t.weight);
     for (const auto& t : of.preferred_anti_affinity_terms)
       weigh(state.preferred, t, target, -t.weight);
@@ -82,8 +82,9 @@ void InterPodAffinity::update_with_pod(CycleState& cycle, const PodInfo& pod, co
     weigh(state.existing_anti_affinity, term, pod, 1);
   for (const auto& term : other.required_affinity_terms)
     weigh(state.preferred, term, pod, args_.hard_pod_affinity_weight);
-  preferences(pod, other);
-  if (!args_.ignore_preferred_terms_of_existing_pods || pod.has_affinity()) preferences(other, pod);
+  weigh_preferred_terms(pod, other);
+  if (!args_.ignore_preferred_terms_of_existing_pods || pod.has_affinity())
+    weigh_preferred_terms(other, pod);
 }
 
 Status InterPodAffinity::filter(const CycleState& cycle, const PodInfo&,

@@ -11,8 +11,8 @@ class Storage;  // storage.hpp
 namespace skiff::scheduler::plugins {
 
 // Creates a built-in plugin by name. Returns null for those that the scheduler implements itself
-// (PrioritySort, DefaultBinder, DefaultPreemption) and for volume plugins without `storage`. Fails
-// with bad_request for an unknown name or invalid args.
+// (PrioritySort, DefaultBinder, DefaultPreemption), for DynamicResources, and for volume plugins
+// without `storage`. Fails with bad_request for an unknown name or invalid args.
 Result<PluginPtr> make(const std::string& name, const api::Value& args, const Storage* storage);
 
 // spec.schedulingGates.

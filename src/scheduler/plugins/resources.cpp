@@ -113,10 +113,10 @@ Status NodeResourcesFit::filter(const CycleState& cycle, const PodInfo& pod,
     reject("Insufficient ephemeral-storage", want.ephemeral_storage > have.ephemeral_storage);
   }
   for (const auto& [name, amount] : want.scalar) {
-    const std::int64_t all = amount_of(have, name);
-    const std::int64_t left = all - amount_of(used, name);
+    const std::int64_t capacity = amount_of(have, name);
+    const std::int64_t left = capacity - amount_of(used, name);
     if (amount <= 0 || amount <= left || ignores(name)) continue;
-    if (!left_to_dra(cycle, name, node)) reject("Insufficient " + name, amount > all);
+    if (!left_to_dra(cycle, name, node)) reject("Insufficient " + name, amount > capacity);
   }
   return status;
 }
@@ -165,9 +165,9 @@ std::int64_t NodeResourcesFit::score(const CycleState&, const PodInfo& pod,
                                      const NodeInfo& node) const {
   // RequestedToCapacityRatio uses actual requests. The other strategies also spread pods without
   // requests.
-  const bool exact = args_.strategy == ScoringStrategy::requested_to_capacity_ratio;
-  const Resources& used = exact ? node.requested : node.nonzero_requested;
-  const Resources& want = exact ? pod.requests : pod.nonzero_requests;
+  const bool is_ratio_strategy = args_.strategy == ScoringStrategy::requested_to_capacity_ratio;
+  const Resources& used = is_ratio_strategy ? node.requested : node.nonzero_requested;
+  const Resources& want = is_ratio_strategy ? pod.requests : pod.nonzero_requests;
   std::int64_t sum = 0;
   std::int64_t weights = 0;
   for (const WeightedResource& r : args_.resources) {
@@ -175,7 +175,7 @@ std::int64_t NodeResourcesFit::score(const CycleState&, const PodInfo& pod,
     const std::int64_t capacity = r.amount_in(node.allocatable);
     if (capacity <= 0 || (wanted == 0 && r.kind == WeightedResource::Kind::scalar)) continue;
     const std::int64_t resource_score = score_resource(r.amount_in(used) + wanted, capacity);
-    if (exact && resource_score == 0) continue;  // ignored, as upstream
+    if (is_ratio_strategy && resource_score == 0) continue;  // ignored, as upstream
     sum += resource_score * r.weight;
     weights += r.weight;
   }

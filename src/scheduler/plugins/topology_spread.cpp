@@ -125,7 +125,7 @@ std::unique_ptr<SystemDefaultCounts> count_for_system_defaults(const PodInfo& po
   if (!owned && members.selector.empty()) return nullptr;
   auto out = std::make_unique<SystemDefaultCounts>(members, snapshot);
   if (owned) {
-    for (const auto& [node, pods] : snapshot.pods_of_controller(pod.controller_uid)) {
+    for (const auto& [node, pods] : snapshot.pod_counts_of_controller(pod.controller_uid)) {
       if (node->exists()) out->add(*node, pods);
     }
   } else {
