@@ -69,6 +69,8 @@ std::unique_ptr<Controller> make_stale_disruption(Context context, const Options
 std::unique_ptr<Controller> make_pod_gc(Context context, const Options& options);
 std::unique_ptr<Controller> make_claim_protection(Context context, const Options& options);
 std::unique_ptr<Controller> make_volume_protection(Context context, const Options& options);
+std::unique_ptr<Controller> make_attributes_class_protection(Context context,
+                                                             const Options& options);
 std::unique_ptr<Controller> make_resource_quota(Context context, const Options& options);
 std::unique_ptr<Controller> make_certificate_cleaner(Context context, const Options& options);
 std::unique_ptr<Controller> make_cluster_role_aggregation(Context context, const Options& options);

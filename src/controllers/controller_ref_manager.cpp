@@ -167,7 +167,7 @@ Task<Result<void>> BaseControllerRefManager::release(ObjectPtr owner,
 Task<Result<void>> BaseControllerRefManager::update_all(std::vector<ObjectPtr> objects,
                                                         Change change, Outcome* outcome,
                                                         std::vector<ObjectPtr>* written) {
-  Result<void> first;
+  Result<void> overall;
   for (auto at = objects.begin(); at != objects.end();) {
     std::vector<Write> writes;
     for (; at != objects.end() && std::ssize(writes) < kWritesPerBatch; ++at) {
@@ -180,12 +180,12 @@ Task<Result<void>> BaseControllerRefManager::update_all(std::vector<ObjectPtr> o
       if (result) {
         outcome->wrote(*children_, **result);
         if (written != nullptr) written->push_back(*result);
-      } else if (first && result.error().code != Code::not_found) {
-        first = result.error();
+      } else if (overall && result.error().code != Code::not_found) {
+        overall = result.error();
       }
     }
   }
-  co_return first;
+  co_return overall;
 }
 
 }  // namespace skiff::controllers

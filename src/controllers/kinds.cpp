@@ -13,14 +13,14 @@ std::string key_of(std::string_view group, std::string_view kind) {
 
 }  // namespace
 
-Kinds::Kinds(client::TypedInformer<Crd> definitions) : definitions_(definitions) {
+RestMapper::RestMapper(client::TypedInformer<Crd> definitions) : definitions_(definitions) {
   definitions_.add_index(kByKind, [](Crd definition) {
     const auto spec = definition.spec();
     return std::vector<std::string>{key_of(spec.group(), spec.names().kind())};
   });
 }
 
-Result<Ref> Kinds::find(const std::string& api_version, const std::string& kind) const {
+Result<Ref> RestMapper::find(const std::string& api_version, const std::string& kind) const {
   SKIFF_TRY(const api::GroupVersion version, api::GroupVersion::parse(api_version));
   for (const api::Resource& r : api::resources()) {
     if (r.group != version.group || r.kind != kind) continue;

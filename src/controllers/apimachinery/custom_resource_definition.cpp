@@ -145,7 +145,7 @@ Task<Result<Outcome>> CrdController::reconcile(NamespacedName key) {
 
 // Deletes all objects of the resource, and returns how many remain.
 Task<Result<std::size_t>> CrdController::remove_objects(CustomResource custom) {
-  std::size_t remain = 0;
+  std::size_t remaining = 0;
   client::ListOptions options;
   options.limit = kCleanupPageSize;
   do {
@@ -160,18 +160,18 @@ Task<Result<std::size_t>> CrdController::remove_objects(CustomResource custom) {
       const bool finalizing =
           removed[i] && !api::object_meta((*removed[i])->root()).finalizers().empty();
       const bool failed = !removed[i] && removed[i].error().code != Code::not_found;
-      if (finalizing || failed) ++remain;
+      if (finalizing || failed) ++remaining;
     }
   } while (!options.continue_token.empty());
-  co_return remain;
+  co_return remaining;
 }
 
 Task<Result<Outcome>> CrdController::clean_up(Ptr<Crd> definition) {
   Outcome outcome;
   if (!definition->has_finalizer(kCleanupFinalizer)) co_return outcome;
   if (const auto custom = custom_resource(*definition)) {
-    SKIFF_CO_TRY(const std::size_t remain, co_await remove_objects(*custom));
-    if (remain != 0) {
+    SKIFF_CO_TRY(const std::size_t remaining, co_await remove_objects(*custom));
+    if (remaining != 0) {
       outcome.requeue_after = kFinalizerPollPeriod;
       co_return outcome;
     }

@@ -130,8 +130,8 @@ Variables variables_for(ValidatingAdmissionPolicy policy, const TypePtr& type, c
   for (const auto variable : policy.spec().variables()) {
     const std::string& text = variable.expression();
     if (!bytes.spend(text.size() + fields.size() / 8)) break;  // the fields are copied each time
-    const auto known = type_of_expression(text, out);
-    fields.insert_or_assign(variable.name(), known ? *known : plain_type(Type::Kind::dyn));
+    const auto checked = type_of_expression(text, out);
+    fields.insert_or_assign(variable.name(), checked ? *checked : plain_type(Type::Kind::dyn));
     out.insert_or_assign("variables", object_type("kubernetes.variables", fields));
   }
   return out;
@@ -155,10 +155,10 @@ Document<TypeChecking> check_types(ValidatingAdmissionPolicy policy, const FindT
       std::string warning;
       for (const auto& [subject, variables] : subjects) {
         if (text.empty() || !bytes.spend(text.size())) break;
-        const auto known = type_of_expression(text, variables);
-        if (known) continue;
+        const auto checked = type_of_expression(text, variables);
+        if (checked) continue;
         if (!warning.empty()) warning += "\n";
-        warning += subject + ": " + known.error().message + "\n";
+        warning += subject + ": " + checked.error().message + "\n";
       }
       if (warning.empty()) return;
       out.edit().expression_warnings().add().set_field_ref(path + field).set_warning(warning);

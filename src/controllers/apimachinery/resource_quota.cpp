@@ -22,7 +22,7 @@ class ResourceQuotaController final : public LoopController {
         definitions_(resource<Crd>()),
         claims_(resource<api::resourcev1::ResourceClaim>()),
         device_classes_(resource<api::resourcev1::DeviceClass>()) {
-    // Other controllers watch these anyway. Further kinds are watched once a quota names them.
+    // Other controllers watch these anyway. Further resources are watched once a quota names them.
     for (const Ref& ref : {resources::kPods, resources::kServices, resources::kResourceQuotas}) {
       track_usage(informer(ref));
     }
@@ -57,17 +57,18 @@ class ResourceQuotaController final : public LoopController {
  private:
   // Updates the usage totals from the informer's events.
   void track_usage(Informer& source);
-  void changed(const GroupResource& kind, const ObjectPtr& previous, const ObjectPtr& current);
+  void object_changed(const GroupResource& group_resource, const ObjectPtr& previous,
+                      const ObjectPtr& current);
   void crd_changed(Crd definition, bool deleted);
-  std::optional<Ref> ref_of(const GroupResource& kind) const;
-  Task<void> open_sources(std::set<GroupResource> kinds);
-  void close_source(const GroupResource& kind);
+  std::optional<Ref> ref_of(const GroupResource& group_resource) const;
+  Task<void> open_sources(std::set<GroupResource> group_resources);
+  void close_source(const GroupResource& group_resource);
   void close_unused_sources();
   QuotaTally count(const std::string& ns, corev1::ResourceQuotaSpec spec) const;
   void add_claimed_devices(const std::string& ns, api::ResourceList& used) const;
 
-  // An informer that this controller starts for one kind. It is closed with the last quota that
-  // names the kind, or with its CRD.
+  // An informer that this controller starts for one resource. It is closed with the last quota that
+  // names the resource, or with its CRD.
   struct OwnSource {
     OwnSource(const Context& context, const Ref& ref)
         : informer(context.env, *context.client, ref), changed(context.env.executor) {}
@@ -92,19 +93,19 @@ class ResourceQuotaController final : public LoopController {
 };
 
 void ResourceQuotaController::track_usage(Informer& source) {
-  const GroupResource kind{source.ref().group, source.ref().resource};
-  sources_[kind] = &source;
-  source.add_handler([this, kind](const ObjectPtr& previous, const ObjectPtr& current) {
-    changed(kind, previous, current);
+  const GroupResource group_resource{source.ref().group, source.ref().resource};
+  sources_[group_resource] = &source;
+  source.add_handler([this, group_resource](const ObjectPtr& previous, const ObjectPtr& current) {
+    object_changed(group_resource, previous, current);
   });
 }
 
-void ResourceQuotaController::changed(const GroupResource& kind, const ObjectPtr& previous,
-                                      const ObjectPtr& current) {
+void ResourceQuotaController::object_changed(const GroupResource& group_resource,
+                                             const ObjectPtr& previous, const ObjectPtr& current) {
   if (tallies_.empty()) return;
   const std::string& ns = (current ? current : previous)->ns();
   for (auto at = tallies_.lower_bound({ns, ""}); at != tallies_.end() && at->first.ns == ns; ++at) {
-    const bool differs = at->second.change(kind, previous ? &previous->root() : nullptr,
+    const bool differs = at->second.change(group_resource, previous ? &previous->root() : nullptr,
                                            current ? &current->root() : nullptr);
     if (differs) queue_->add(at->first);
   }
@@ -114,23 +115,23 @@ void ResourceQuotaController::changed(const GroupResource& kind, const ObjectPtr
 void ResourceQuotaController::crd_changed(Crd definition, bool deleted) {
   const auto custom = custom_resource(definition);
   if (!custom) return;
-  const GroupResource kind{custom->ref.group, custom->ref.resource};
-  const auto source = sources_.find(kind);
+  const GroupResource group_resource{custom->ref.group, custom->ref.resource};
+  const auto source = sources_.find(group_resource);
   if (!deleted && source != sources_.end() && source->second->ref().version == custom->ref.version)
     return;
-  close_source(kind);
+  close_source(group_resource);
 }
 
-// Tallies that include `kind` are counted again.
-void ResourceQuotaController::close_source(const GroupResource& kind) {
-  if (const auto own = own_sources_.find(kind); own != own_sources_.end()) {
+// Tallies that include `group_resource` are counted again.
+void ResourceQuotaController::close_source(const GroupResource& group_resource) {
+  if (const auto own = own_sources_.find(group_resource); own != own_sources_.end()) {
     own->second->closed = true;
     own->second->changed.notify_all();
     own_sources_.erase(own);
-    sources_.erase(kind);
+    sources_.erase(group_resource);
   }
   std::erase_if(tallies_, [&](const auto& entry) {
-    if (!entry.second.group_resources().contains(kind)) return false;
+    if (!entry.second.group_resources().contains(group_resource)) return false;
     queue_->add(entry.first);
     return true;
   });
@@ -138,21 +139,24 @@ void ResourceQuotaController::close_source(const GroupResource& kind) {
 
 void ResourceQuotaController::close_unused_sources() {
   std::set<GroupResource> unused;
-  for (const auto& [kind, source] : own_sources_) unused.insert(kind);
+  for (const auto& [group_resource, source] : own_sources_) unused.insert(group_resource);
   for (const auto quota : quotas_.all()) {
     if (unused.empty()) break;
     const QuotaTally tally(quota->spec().json());
-    for (const GroupResource& kind : tally.group_resources()) unused.erase(kind);
+    for (const GroupResource& group_resource : tally.group_resources())
+      unused.erase(group_resource);
   }
-  for (const GroupResource& kind : unused) close_source(kind);
+  for (const GroupResource& group_resource : unused) close_source(group_resource);
 }
 
-std::optional<Ref> ResourceQuotaController::ref_of(const GroupResource& kind) const {
-  if (const api::Resource* r = api::storage_resource(kind.group, kind.resource)) {
+std::optional<Ref> ResourceQuotaController::ref_of(const GroupResource& group_resource) const {
+  if (const api::Resource* r =
+          api::storage_resource(group_resource.group, group_resource.resource)) {
     if (!r->namespaced) return std::nullopt;
-    return Ref{kind.group, std::string(r->version), kind.resource, "", "", ""};
+    return Ref{group_resource.group, std::string(r->version), group_resource.resource, "", "", ""};
   }
-  const auto definition = definitions_.get("", kind.resource + "." + kind.group);
+  const auto definition =
+      definitions_.get("", group_resource.resource + "." + group_resource.group);
   const auto custom = custom_resource(*definition);
   if (!custom || !custom->namespaced) return std::nullopt;
   return custom->ref;
@@ -171,18 +175,18 @@ Task<void> ResourceQuotaController::run(std::shared_ptr<OwnSource> source) {
   co_await tasks.join();
 }
 
-// Waits until there is a cache of each kind that exists.
-Task<void> ResourceQuotaController::open_sources(std::set<GroupResource> kinds) {
-  for (const GroupResource& kind : kinds) {
-    if (const auto ref = ref_of(kind); ref && !sources_.contains(kind)) {
+// Waits until there is a cache of each resource that exists.
+Task<void> ResourceQuotaController::open_sources(std::set<GroupResource> group_resources) {
+  for (const GroupResource& group_resource : group_resources) {
+    if (const auto ref = ref_of(group_resource); ref && !sources_.contains(group_resource)) {
       const auto own = std::make_shared<OwnSource>(context_, *ref);
-      own_sources_[kind] = own;
+      own_sources_[group_resource] = own;
       track_usage(own->informer);
-      group_->spawn("quotas of " + kind.resource, run(own));
+      group_->spawn("quotas of " + group_resource.resource, run(own));
     }
-    const auto source = sources_.find(kind);
+    const auto source = sources_.find(group_resource);
     if (source == sources_.end()) continue;
-    const auto own = own_sources_.find(kind);
+    const auto own = own_sources_.find(group_resource);
     if (own == own_sources_.end()) {
       co_await source->second->wait_synced();
     } else {
@@ -195,11 +199,11 @@ Task<void> ResourceQuotaController::open_sources(std::set<GroupResource> kinds) 
 QuotaTally ResourceQuotaController::count(const std::string& ns,
                                           corev1::ResourceQuotaSpec spec) const {
   QuotaTally tally(spec.json());
-  for (const GroupResource& kind : tally.group_resources()) {
-    const auto source = sources_.find(kind);
+  for (const GroupResource& group_resource : tally.group_resources()) {
+    const auto source = sources_.find(group_resource);
     if (source == sources_.end()) continue;
     for (const ObjectPtr& object : source->second->in_namespace(ns)) {
-      tally.change(kind, nullptr, &object->root());
+      tally.change(group_resource, nullptr, &object->root());
     }
   }
   return tally;
@@ -225,8 +229,8 @@ Task<Result<Outcome>> ResourceQuotaController::reconcile(NamespacedName key) {
   auto quota = quotas_.get(key);
   auto at = tallies_.find(key);
   if (quota && (at == tallies_.end() || !(at->second.spec() == quota->spec().json()))) {
-    std::set<GroupResource> kinds = QuotaTally(quota->spec().json()).group_resources();
-    co_await open_sources(std::move(kinds));
+    std::set<GroupResource> group_resources = QuotaTally(quota->spec().json()).group_resources();
+    co_await open_sources(std::move(group_resources));
     // Count from the caches without yielding; events keep the totals current afterwards.
     quota = quotas_.get(key);
     if (quota) {

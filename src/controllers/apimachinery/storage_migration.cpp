@@ -44,8 +44,9 @@ class MigrationController final : public LoopController {
   void start(TaskGroup& group) override {
     if (is_migration_built_in()) return start_once(group);
     definitions_.add_handler([this, &group](const auto&, const auto& current) {
-      const Ref& kind = migrations_.ref();
-      if (current->name() == kind.resource + "." + kind.group && custom_resource(*current))
+      const Ref& migrations = migrations_.ref();
+      if (current->name() == migrations.resource + "." + migrations.group &&
+          custom_resource(*current))
         start_once(group);
     });
   }
@@ -65,7 +66,7 @@ class MigrationController final : public LoopController {
     informers_.start(group);
   }
   Task<Result<void>> migrate(api::GroupResource target);
-  Task<Result<void>> rewrite_all(Ref all);
+  Task<Result<void>> rewrite_all(Ref collection);
 
   CachedResource<Crd> definitions_;
   client::InformerFactory informers_;  // separate: the CRD may not be installed
@@ -92,9 +93,11 @@ Task<Result<Outcome>> MigrationController::reconcile(NamespacedName key) {
       event(*migration, "Warning", "Retrying", done.error().message);
       co_return done.error();
     }
-    const std::string end = done ? "Succeeded" : "Failed";
+    const std::string condition_type = done ? "Succeeded" : "Failed";
     const std::string message = done ? "" : done.error().message;
-    set_condition(status.edit(), {end, "True", "StorageVersionMigration" + end, message}, now());
+    set_condition(status.edit(),
+                  {condition_type, "True", "StorageVersionMigration" + condition_type, message},
+                  now());
   }
   set_condition(status.edit(),
                 {"Running", running ? "False" : "True", "StorageVersionMigrationInProgress", ""},
@@ -119,16 +122,16 @@ Task<Result<void>> MigrationController::migrate(api::GroupResource target) {
   co_return Result<void>();
 }
 
-Task<Result<void>> MigrationController::rewrite_all(Ref all) {
+Task<Result<void>> MigrationController::rewrite_all(Ref collection) {
   client::ListOptions options;
   options.limit = kMigrationPageSize;
   do {
-    SKIFF_CO_TRY(client::List page, co_await context_.client->list(all, options));
+    SKIFF_CO_TRY(client::List page, co_await context_.client->list(collection, options));
     options.continue_token = std::move(page.continue_token);
     std::vector<Write> writes(page.items.size());
     for (std::size_t i = 0; i < writes.size(); ++i) {
       writes[i].type = Write::Type::patch;
-      writes[i].ref = all.at(page.items[i]->key());
+      writes[i].ref = collection.at(page.items[i]->key());
       writes[i].object = Value::object();
     }
     const auto results = co_await context_.client->batch(std::move(writes));

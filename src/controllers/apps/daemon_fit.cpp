@@ -6,7 +6,7 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr const char* kNodeName = "metadata.name";
+constexpr const char* kNodeNameField = "metadata.name";
 constexpr const char* kTemplateGeneration = "deprecated.daemonset.template.generation";
 
 struct DefaultToleration {
@@ -21,8 +21,8 @@ constexpr DefaultToleration kTolerated[] = {
     {"node.kubernetes.io/pid-pressure", corev1::TaintEffect::kNoSchedule},
     {"node.kubernetes.io/unschedulable", corev1::TaintEffect::kNoSchedule},
 };
-constexpr DefaultToleration kNoNetwork{"node.kubernetes.io/network-unavailable",
-                                       corev1::TaintEffect::kNoSchedule};
+constexpr DefaultToleration kNetworkUnavailable{"node.kubernetes.io/network-unavailable",
+                                                corev1::TaintEffect::kNoSchedule};
 
 void add_toleration(Editor<corev1::PodSpec> spec, const DefaultToleration& tolerated) {
   Document<corev1::Toleration> toleration;
@@ -38,7 +38,7 @@ void add_toleration(Editor<corev1::PodSpec> spec, const DefaultToleration& toler
 
 void add_daemon_tolerations(Editor<corev1::PodSpec> spec) {
   for (const DefaultToleration& tolerated : kTolerated) add_toleration(spec, tolerated);
-  if (spec.view().host_network()) add_toleration(spec, kNoNetwork);
+  if (spec.view().host_network()) add_toleration(spec, kNetworkUnavailable);
 }
 
 NodeFit::NodeFit(corev1::PodSpec spec)
@@ -78,7 +78,7 @@ Document<corev1::Pod> daemon_pod(appsv1::DaemonSet set, const std::string& hash,
                          .required_during_scheduling_ignored_during_execution()
                          .node_selector_terms();
   terms.reset();
-  terms.add().match_fields().add().set_key(kNodeName).set_operator("In").values().add(node);
+  terms.add().match_fields().add().set_key(kNodeNameField).set_operator("In").values().add(node);
   return pod;
 }
 
@@ -88,7 +88,7 @@ std::string target_node(corev1::Pod pod) {
       pod.spec().affinity().node_affinity().required_during_scheduling_ignored_during_execution();
   for (const auto term : required.node_selector_terms()) {
     for (const auto field : term.match_fields()) {
-      if (field.key() == kNodeName) return field.values()[0];
+      if (field.key() == kNodeNameField) return field.values()[0];
     }
   }
   return "";

@@ -52,8 +52,8 @@ class DaemonPlanner {
 
   void group_by_node();
   void sync_node(const NodePods& on_node);
-  void handle_failed_pod(const PodPtr& pod, const std::string& node);
-  void remove_duplicates(std::vector<PodPtr> running);
+  void handle_terminal_pod(const PodPtr& pod, const std::string& node);
+  void remove_duplicates(std::vector<PodPtr> active);
   void update_within_unavailable();
   void update_with_surge();
   void compute_status();
@@ -116,25 +116,25 @@ void DaemonPlanner::sync_node(const NodePods& on_node) {
   }
   const bool run = on_node.verdict == NodeFit::Verdict::run;
   if (run && on_node.pods.empty()) return plan_.create_on.push_back(on_node.node);
-  std::vector<PodPtr> running;
-  bool failed = false;
+  std::vector<PodPtr> active;
+  bool has_terminal_pod = false;
   for (const PodPtr& pod : on_node.pods) {
     if (pod->deleting()) continue;
     if (api::is_pod_terminal(*pod)) {
-      handle_failed_pod(pod, on_node.node);
-      failed = true;
+      handle_terminal_pod(pod, on_node.node);
+      has_terminal_pod = true;
     } else {
-      running.push_back(pod);
+      active.push_back(pod);
     }
   }
   // With maxSurge, the new pod need not wait for the old one's deletion.
-  if (running.empty() && run && !failed && surge() > 0) {
+  if (active.empty() && run && !has_terminal_pod && surge() > 0) {
     return plan_.create_on.push_back(on_node.node);
   }
-  remove_duplicates(std::move(running));
+  remove_duplicates(std::move(active));
 }
 
-void DaemonPlanner::handle_failed_pod(const PodPtr& pod, const std::string& node) {
+void DaemonPlanner::handle_terminal_pod(const PodPtr& pod, const std::string& node) {
   if (pod->status().phase() == "Failed") {
     const Duration wait = snapshot_.failure_delay(node);
     if (wait > Duration{}) {
@@ -147,15 +147,15 @@ void DaemonPlanner::handle_failed_pod(const PodPtr& pod, const std::string& node
 }
 
 // A node keeps one pod. During a surge it keeps a ready old pod until the new one is available.
-void DaemonPlanner::remove_duplicates(std::vector<PodPtr> running) {
-  if (running.size() < 2) return;
+void DaemonPlanner::remove_duplicates(std::vector<PodPtr> active) {
+  if (active.size() < 2) return;
   if (surge() == 0) {
-    plan_.removed.insert(plan_.removed.end(), running.begin() + 1, running.end());
+    plan_.removed.insert(plan_.removed.end(), active.begin() + 1, active.end());
     return;
   }
   PodPtr current;
   PodPtr old;
-  for (const PodPtr& pod : running) {
+  for (const PodPtr& pod : active) {
     PodPtr& first = updated(pod) ? current : old;
     if (first) {
       plan_.removed.push_back(pod);

@@ -78,16 +78,16 @@ Task<Result<Outcome>> DeploymentController::reconcile(NamespacedName key) {
   const Ptr<appsv1::Deployment> object = deployments_.get(key);
   if (!object) co_return Outcome{};
   SKIFF_CO_TRY(const api::LabelSelector selector, sets_.selector_of(*object));
-  Outcome claimed;
+  Outcome claim_outcome;
   if (selector.empty()) {
     event(*object, "Warning", "SelectingAll",
           "This deployment is selecting all pods. A non-empty selector is required.");
-    co_return claimed;
+    co_return claim_outcome;
   }
   const std::vector<ReplicaSetPtr> candidates = sets_.candidates(*object);
   SKIFF_CO_TRY(std::vector<ReplicaSetPtr> owned,
-               co_await sets_.claim(object, selector, candidates, &claimed));
-  SyncContext sync{object, Rollout(*object, std::move(owned)), std::move(claimed)};
+               co_await sets_.claim(object, selector, candidates, &claim_outcome));
+  SyncContext sync{object, Rollout(*object, std::move(owned)), std::move(claim_outcome)};
   std::optional<Duration> requeue_after;
   const Result<void> done = co_await sync_rollout(&sync, &requeue_after);
   if (!done) sync.outcome.retry = done.error();

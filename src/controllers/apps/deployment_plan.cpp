@@ -9,7 +9,7 @@ namespace skiff::controllers {
 namespace {
 
 constexpr std::int64_t kUnlimited = std::numeric_limits<std::int32_t>::max();
-constexpr std::size_t kHistoryChars = 2000;
+constexpr std::size_t kMaxHistoryLength = 2000;
 
 // Returns the template's metadata without the hash label and empty fields.
 Document<metav1::ObjectMeta> comparable_metadata(corev1::PodTemplateSpec pod_template) {
@@ -250,7 +250,7 @@ bool skips_copying(std::string_view name) {
 std::string extend_history(std::string history, const std::string& revision) {
   if (history.empty()) return revision;
   history += "," + revision;
-  while (history.size() > kHistoryChars) {
+  while (history.size() > kMaxHistoryLength) {
     const auto comma = history.find(',');
     if (comma == std::string::npos) break;
     history.erase(0, comma + 1);

@@ -37,7 +37,7 @@ class ReplicaSetController final : public LoopController {
  private:
   using TallyPtr = std::shared_ptr<ReplicaTally>;
 
-  Task<PodsPerNode> pods_of_siblings(Ptr<appsv1::ReplicaSet> set);
+  Task<PodsPerNode> count_sibling_pods(Ptr<appsv1::ReplicaSet> set);
   Task<Result<void>> manage_replicas(Ptr<appsv1::ReplicaSet> set, TallyPtr tally,
                                      PodsPerNode related, Outcome* outcome,
                                      ReplicaFailure* failure);
@@ -60,10 +60,10 @@ Task<Result<Outcome>> ReplicaSetController::reconcile(NamespacedName key) {
   SKIFF_CO_TRY(const TallyPtr tally, co_await tallies_.claim_pods(set, &outcome));
   PodsPerNode related;
   if (tally->counts(now()).replicas > replicas_or_default(set->spec())) {
-    related = co_await pods_of_siblings(set);
+    related = co_await count_sibling_pods(set);
   }
   const ReplicaCounts counts = tally->counts(now());
-  const TimePoint counted = context_.env.clock->now();
+  const TimePoint counted_at = context_.env.clock->now();
   ReplicaFailure failure;
   if (!set->deleting()) {
     const Result<void> managed =
@@ -71,7 +71,7 @@ Task<Result<Outcome>> ReplicaSetController::reconcile(NamespacedName key) {
     if (!managed) outcome.retry = managed.error();
   }
   if (!outcome.requeue_after && counts.next_available) {
-    outcome.requeue_after = *counts.next_available - (context_.env.clock->now() - counted);
+    outcome.requeue_after = *counts.next_available - (context_.env.clock->now() - counted_at);
   }
   auto status = replica_status(*set, counts, failure, reports_terminating_, now());
   const auto stored = co_await sets_.store_status(set, std::move(status), &outcome);
@@ -80,7 +80,7 @@ Task<Result<Outcome>> ReplicaSetController::reconcile(NamespacedName key) {
 }
 
 // How many active pods of the other ReplicaSets of the same Deployment run on each node.
-Task<PodsPerNode> ReplicaSetController::pods_of_siblings(Ptr<appsv1::ReplicaSet> set) {
+Task<PodsPerNode> ReplicaSetController::count_sibling_pods(Ptr<appsv1::ReplicaSet> set) {
   PodsPerNode nodes;
   const metav1::OwnerReference parent = api::controller_of(*set);
   if (!parent.is_set()) co_return nodes;

@@ -145,7 +145,7 @@ template <class Owner>
 Task<Result<RevisionPtr>> Revisions<Owner>::create(Ptr<Owner> owner, std::int64_t number,
                                                    std::int64_t* collisions) {
   const auto revisions = revisions_.resource().uncached();
-  std::optional<Error> taken;
+  std::optional<Error> name_conflict;
   for (int attempt = 0; attempt < kNameAttempts; ++attempt) {
     const auto desired = new_revision(*owner, hash_label_, number, *collisions);
     auto created = co_await revisions.create(desired);
@@ -156,10 +156,10 @@ Task<Result<RevisionPtr>> Revisions<Owner>::create(Ptr<Owner> owner, std::int64_
     if (controlled_by(*existing, owner->uid()) && existing->data() == desired->data()) {
       co_return existing;
     }
-    taken = created.error();
+    name_conflict = created.error();
     ++*collisions;
   }
-  co_return *taken;
+  co_return *name_conflict;
 }
 
 template <class Owner>

@@ -138,20 +138,20 @@ Task<Result<void>> StatefulSetController::apply_plan(Ptr<appsv1::StatefulSet> se
                                                      StatefulPlan plan, Outcome* outcome) {
   const auto claim = [](const std::string& name) { return "Claim " + name; };
   const Informer* claims = &claims_.untyped();
-  std::vector<ReportedWrite> first;
+  std::vector<ReportedWrite> claim_writes;
   for (ClaimDocument& object : plan.new_claims) {
     const std::string subject = claim(object->name());
-    first.push_back(
+    claim_writes.push_back(
         {create_write(claims->ref(), std::move(object)), claims, "Create", subject, nullptr});
   }
   std::vector<std::string> changed;
   for (ClaimDocument& object : plan.changed_claims) {
     const std::string& subject = changed.emplace_back(claim(object->name()));
-    first.push_back(
+    claim_writes.push_back(
         {update_write(claims->ref(), std::move(object)), claims, "Update", subject, nullptr});
   }
   std::set<std::string> failed;
-  const Result<void> prepared = co_await execute(set, std::move(first), outcome, &failed);
+  const Result<void> prepared = co_await execute(set, std::move(claim_writes), outcome, &failed);
   // No pod may be deleted while a PVC has the wrong owner. A missing PVC delays only its own pod.
   if (std::ranges::any_of(changed, [&](const auto& subject) { return failed.contains(subject); })) {
     co_return prepared;
@@ -160,20 +160,23 @@ Task<Result<void>> StatefulSetController::apply_plan(Ptr<appsv1::StatefulSet> se
     return failed.contains(claim(volume.persistent_volume_claim().claim_name()));
   };
   const Informer* pods = &pods_.resource().untyped();
-  std::vector<ReportedWrite> then;
+  std::vector<ReportedWrite> pod_writes;
   for (Document<corev1::Pod>& pod : plan.new_pods) {
     if (std::ranges::any_of(pod->spec().volumes(), is_missing)) continue;
     const std::string subject = "Pod " + pod->name();
-    then.push_back({create_write(pods->ref(), std::move(pod)), pods, "Create", subject, nullptr});
+    pod_writes.push_back(
+        {create_write(pods->ref(), std::move(pod)), pods, "Create", subject, nullptr});
   }
   for (Document<corev1::Pod>& pod : plan.changed_pods) {
     const std::string subject = "Pod " + pod->name();
-    then.push_back({update_write(pods->ref(), std::move(pod)), pods, "Update", subject, nullptr});
+    pod_writes.push_back(
+        {update_write(pods->ref(), std::move(pod)), pods, "Update", subject, nullptr});
   }
   for (const PodPtr& pod : plan.removed_pods) {
-    then.push_back({delete_write(pods->ref(), *pod), pods, "Delete", "Pod " + pod->name(), pod});
+    pod_writes.push_back(
+        {delete_write(pods->ref(), *pod), pods, "Delete", "Pod " + pod->name(), pod});
   }
-  SKIFF_CO_CHECK(co_await execute(set, std::move(then), outcome, &failed));
+  SKIFF_CO_CHECK(co_await execute(set, std::move(pod_writes), outcome, &failed));
   co_return prepared;
 }
 
@@ -184,7 +187,7 @@ Task<Result<void>> StatefulSetController::execute(Ptr<appsv1::StatefulSet> set,
   std::vector<Write> writes;
   for (ReportedWrite& step : steps) writes.push_back(std::move(step.write));
   const auto results = co_await write_in_batches(context_.client, std::move(writes));
-  std::optional<Error> first;
+  std::optional<Error> first_error;
   for (std::size_t i = 0; i < results.size(); ++i) {
     const ReportedWrite& step = steps[i];
     const std::string about =
@@ -200,12 +203,12 @@ Task<Result<void>> StatefulSetController::execute(Ptr<appsv1::StatefulSet> set,
     }
     const Error& error = results[i].error();
     if ((step.removed && error.code == Code::not_found) || namespace_terminating(error)) continue;
-    if (!first) first = error;
+    if (!first_error) first_error = error;
     failed->insert(step.subject);
     event(*set, "Warning", "Failed" + std::string(step.verb),
           about + " failed error: " + error.message);
   }
-  if (first) co_return *first;
+  if (first_error) co_return *first_error;
   co_return Result<void>{};
 }
 

@@ -10,8 +10,8 @@ constexpr std::string_view kClientSigner = "kubernetes.io/kube-apiserver-client"
 constexpr std::string_view kKubeletClientSigner = "kubernetes.io/kube-apiserver-client-kubelet";
 constexpr std::string_view kKubeletServingSigner = "kubernetes.io/kubelet-serving";
 constexpr std::string_view kNodePrefix = "system:node:";
-constexpr const char* kNodes = "system:nodes";
-constexpr const char* kBootstrappers = "system:bootstrappers";
+constexpr const char* kNodesGroup = "system:nodes";
+constexpr const char* kBootstrappersGroup = "system:bootstrappers";
 constexpr Duration kLifetime = std::chrono::hours(24 * 365);
 
 using Usages = std::set<std::string, std::less<>>;
@@ -51,8 +51,8 @@ Result<void> check_client_usages(const Usages& usages) {
       "and \"key encipherment\"");
 }
 
-Result<void> check_node_name(const pki::Subject& subject) {
-  if (subject.organizations != std::vector<std::string>{kNodes}) {
+Result<void> check_node_subject(const pki::Subject& subject) {
+  if (subject.organizations != std::vector<std::string>{kNodesGroup}) {
     return invalid("subject organization is not system:nodes");
   }
   const std::string& name = subject.common_name;
@@ -79,10 +79,10 @@ std::optional<std::string> approval_message(Csr request, const pki::SigningReque
   const std::string& signer = request.spec().signer_name();
   const std::string& name = parsed.subject.common_name;
   const bool from_same_node =
-      request.spec().groups().contains(kNodes) && request.spec().username() == name;
+      request.spec().groups().contains(kNodesGroup) && request.spec().username() == name;
   if (signer == kKubeletClientSigner) {
     if (from_same_node) return "Auto-approved renewal of a node client certificate";
-    if (!request.spec().groups().contains(kBootstrappers)) return std::nullopt;
+    if (!request.spec().groups().contains(kBootstrappersGroup)) return std::nullopt;
     return "Auto-approved node client certificate requested with a bootstrap token";
   }
   if (signer != kKubeletServingSigner || !from_same_node) return std::nullopt;
@@ -111,13 +111,13 @@ Result<pki::LeafOptions> leaf_options_for(Csr request, const pki::SigningRequest
     leaf.client = true;
     leaf.backdate = 5min;  // as upstream; node certificates tolerate more clock skew
   } else if (signer == kKubeletClientSigner) {
-    SKIFF_CHECK(check_node_name(parsed.subject));
+    SKIFF_CHECK(check_node_subject(parsed.subject));
     SKIFF_CHECK(check_usages(usages, "client auth"));
     if (!has_no_sans(parsed))
       return invalid("subject alternative names are not allowed in a client certificate");
     leaf.client = true;
   } else if (signer == kKubeletServingSigner) {
-    SKIFF_CHECK(check_node_name(parsed.subject));
+    SKIFF_CHECK(check_node_subject(parsed.subject));
     SKIFF_CHECK(check_usages(usages, "server auth"));
     const bool none = parsed.dns_names.empty() && parsed.ip_addresses.empty();
     if (none || !parsed.email_addresses.empty() || !parsed.uris.empty()) {

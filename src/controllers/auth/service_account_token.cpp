@@ -9,8 +9,8 @@ namespace skiff::controllers {
 namespace {
 
 constexpr const char* kType = "kubernetes.io/service-account-token";
-constexpr const char* kAccount = "kubernetes.io/service-account.name";
-constexpr const char* kAccountUid = "kubernetes.io/service-account.uid";
+constexpr const char* kAccountNameAnnotation = "kubernetes.io/service-account.name";
+constexpr const char* kAccountUidAnnotation = "kubernetes.io/service-account.uid";
 constexpr const char* kNamespaceKey = "namespace";
 constexpr const char* kTokenKey = "token";
 // The TokenRequest API requires an expiration. The token is bound to its Secret, and is valid only
@@ -31,8 +31,8 @@ class TokenController final : public LoopController {
         secrets_(*context.client,
                  context.informers->get(resources::kSecrets, select_token_secrets())),
         accounts_(resource<corev1::ServiceAccount>()) {
-    secrets_.add_index(kAccount, [](corev1::Secret secret) {
-      return std::vector{secret.ns() + "/" + secret.annotations()[kAccount]};
+    secrets_.add_index(kAccountNameAnnotation, [](corev1::Secret secret) {
+      return std::vector{secret.ns() + "/" + secret.annotations()[kAccountNameAnnotation]};
     });
   }
 
@@ -44,7 +44,8 @@ class TokenController final : public LoopController {
     });
     accounts_.add_handler([this, &queue](const auto& previous, const auto& current) {
       if (current) return;
-      for (const auto& secret : secrets_.by_index(kAccount, previous->key().to_string())) {
+      for (const auto& secret :
+           secrets_.by_index(kAccountNameAnnotation, previous->key().to_string())) {
         queue.add(secret->key());
       }
     });
@@ -54,14 +55,14 @@ class TokenController final : public LoopController {
     Outcome outcome;
     const auto secret = secrets_.get(key);
     if (!secret || secret->deleting()) co_return outcome;
-    const std::string& uid = secret->annotations()[kAccountUid];
+    const std::string& uid = secret->annotations()[kAccountUidAnnotation];
     SKIFF_CO_TRY(const auto account, co_await account_of(secret));
     if (!account || (!uid.empty() && uid != account->uid())) {
       SKIFF_CO_CHECK(co_await secrets_.remove(secret, &outcome));
       co_return outcome;
     }
     Document next(*secret);
-    next.edit().metadata().annotations().set(kAccountUid, account->uid());
+    next.edit().metadata().annotations().set(kAccountUidAnnotation, account->uid());
     const auto data = next.edit().data();
     data.set("ca.crt", base64_encode(ca_pem_));
     data.set(kNamespaceKey, base64_encode(key.ns));
@@ -78,7 +79,7 @@ class TokenController final : public LoopController {
   // Returns null if the ServiceAccount does not exist. A cache miss is confirmed with a live read,
   // because it causes the Secret to be deleted.
   Task<Result<Ptr<corev1::ServiceAccount>>> account_of(Ptr<corev1::Secret> secret) {
-    const NamespacedName key{secret->ns(), secret->annotations()[kAccount]};
+    const NamespacedName key{secret->ns(), secret->annotations()[kAccountNameAnnotation]};
     const auto cached = accounts_.get(key);
     if (cached || key.name.empty()) co_return cached;
     co_return co_await get_live(accounts_, key);

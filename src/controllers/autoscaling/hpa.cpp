@@ -20,29 +20,29 @@ class SelectedPods {
   // Replaces the pods of `hpa`, and returns all HPAs that select any of them, including `hpa`.
   std::set<NamespacedName> replace(const NamespacedName& hpa, const std::vector<PodPtr>& pods) {
     erase(hpa);
-    std::set<NamespacedName> all;
+    std::set<NamespacedName> selecting;
     std::vector<std::string>& pod_uids = pods_[hpa];
     for (const PodPtr& pod : pods) {
-      std::set<NamespacedName>& owners = owners_[pod->uid()];
-      owners.insert(hpa);
-      all.insert(owners.begin(), owners.end());
+      std::set<NamespacedName>& hpas = hpas_by_pod_[pod->uid()];
+      hpas.insert(hpa);
+      selecting.insert(hpas.begin(), hpas.end());
       pod_uids.push_back(pod->uid());
     }
-    return all;
+    return selecting;
   }
   void erase(const NamespacedName& hpa) {
     const auto pod_uids = pods_.find(hpa);
     if (pod_uids == pods_.end()) return;
     for (const std::string& pod : pod_uids->second) {
-      const auto at = owners_.find(pod);
+      const auto at = hpas_by_pod_.find(pod);
       at->second.erase(hpa);
-      if (at->second.empty()) owners_.erase(at);
+      if (at->second.empty()) hpas_by_pod_.erase(at);
     }
     pods_.erase(pod_uids);
   }
 
  private:
-  std::map<std::string, std::set<NamespacedName>> owners_;  // by the pod's uid
+  std::map<std::string, std::set<NamespacedName>> hpas_by_pod_;  // by the pod's uid
   std::map<NamespacedName, std::vector<std::string>> pods_;
 };
 
@@ -52,7 +52,7 @@ class HpaController final : public LoopController {
       : LoopController(context),
         autoscalers_(resource<autoscalingv2::HorizontalPodAutoscaler>()),
         pods_(resource<corev1::Pod>()),
-        kinds_(resource<Crd>()),
+        mapper_(resource<Crd>()),
         metrics_(options.read_api),
         period_(options.autoscaler_period) {
     index_by_label(pods_);
@@ -106,7 +106,7 @@ class HpaController final : public LoopController {
 
   CachedResource<autoscalingv2::HorizontalPodAutoscaler> autoscalers_;
   CachedResource<corev1::Pod> pods_;
-  Kinds kinds_;
+  RestMapper mapper_;
   MetricsClient metrics_;
   Duration period_;
   std::map<NamespacedName, ScaleHistory> histories_;
@@ -123,7 +123,7 @@ bool can_scale_from_zero(autoscalingv2::HorizontalPodAutoscalerSpec spec) {
 Task<Result<void>> HpaController::find_target(SyncState* state) {
   const auto target_ref = state->autoscaler->spec().scale_target_ref();
   ScaleTarget& target = state->target;
-  SKIFF_CO_TRY(target.ref, kinds_.find(target_ref.api_version(), target_ref.kind()));
+  SKIFF_CO_TRY(target.ref, mapper_.find(target_ref.api_version(), target_ref.kind()));
   target.ref = target.ref.at(state->autoscaler->ns(), target_ref.name()).sub("scale");
   SKIFF_CO_TRY(ObjectPtr scale, co_await context_.client->get(target.ref));
   target.scale = Ptr<api::autoscalingv1::Scale>(std::move(scale));
@@ -173,7 +173,7 @@ Task<Result<HpaController::Decision>> HpaController::compute_replicas(SyncState*
   current.reset();
   for (const auto metric : metrics) {
     Measurement measured =
-        co_await measure(&metrics_, &kinds_, *state->autoscaler, metric, &state->target, now());
+        co_await measure(&metrics_, &mapper_, *state->autoscaler, metric, &state->target, now());
     current.add(std::move(measured.status));
     if (!measured.recommendation) {
       const std::string reason = "FailedGet" + metric.type().str() + "Metric";
@@ -266,16 +266,16 @@ Task<bool> HpaController::rescale(SyncState* state, const Decision* decision) {
     if (!fresh) break;
     if (attempt + 1 < kWriteAttempts) written = std::move(fresh);
   }
-  const std::string size =
+  const std::string summary =
       "New size: " + std::to_string(replicas) + "; reason: " + decision->reason;
   if (!written) {
     const std::string& message = written.error().message;
-    event(*state->autoscaler, "Warning", "FailedRescale", size + "; error: " + message);
+    event(*state->autoscaler, "Warning", "FailedRescale", summary + "; error: " + message);
     report(*state, "AbleToScale", false, "FailedUpdateScale",
            "the HPA controller was unable to update the target scale: " + message);
     co_return false;
   }
-  event(*state->autoscaler, "Normal", "SuccessfulRescale", size);
+  event(*state->autoscaler, "Normal", "SuccessfulRescale", summary);
   report(*state, "AbleToScale", true, "SucceededRescale",
          "the HPA controller was able to update the target scale to " + std::to_string(replicas));
   report_scaled_to_zero(*state, replicas);

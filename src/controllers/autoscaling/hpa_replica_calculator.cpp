@@ -9,7 +9,7 @@ namespace {
 // Parameters common to all metric sources.
 struct MetricQuery {
   const MetricsClient* metrics;
-  const Kinds* kinds;
+  const RestMapper* mapper;
   std::string ns;
   const ScaleTarget* target;
   Tolerance tolerance;
@@ -24,7 +24,7 @@ Value amount(const std::string& resource, std::int64_t thousandths) {
   return api::Quantity::of(thousandths / 1000, api::Quantity::Format::binary_si).to_string();
 }
 
-std::int64_t milli_of(const Value& quantity) {
+std::int64_t target_milli_value(const Value& quantity) {
   const auto q = api::Quantity::parse(quantity.as_string());
   // Validation rejects a zero target; this guards against division by zero.
   return std::max<std::int64_t>(1, q ? q->milli_value() : 1);
@@ -38,17 +38,17 @@ std::int64_t ready_pods(const ScaleTarget& target) {
 
 Task<void> measure_resource(MetricQuery q, autoscalingv2::MetricSpec metric, Measurement* out) {
   const bool of_container = metric.type() == autoscalingv2::MetricSourceType::kContainerResource;
-  const auto goal =
+  const auto metric_target =
       of_container ? metric.container_resource().target() : metric.resource().target();
   PodTarget pod_target;
   pod_target.resource =
       of_container ? metric.container_resource().name() : metric.resource().name();
   if (of_container) pod_target.container = metric.container_resource().container();
-  const bool percent = !goal.has_average_value();
+  const bool percent = !metric_target.has_average_value();
   if (percent) {
-    pod_target.utilization = std::max<std::int64_t>(1, goal.average_utilization());
+    pod_target.utilization = std::max<std::int64_t>(1, metric_target.average_utilization());
   } else {
-    pod_target.average = milli_of(goal.average_value());
+    pod_target.average = target_milli_value(metric_target.average_value());
   }
   out->description = of_container ? pod_target.container + " container metric value"
                                   : pod_target.resource + " resource metric value";
@@ -57,10 +57,10 @@ Task<void> measure_resource(MetricQuery q, autoscalingv2::MetricSpec metric, Mea
   const std::string what =
       "failed to get " + pod_target.resource + (percent ? " utilization" : " usage");
   std::string ns = q.ns;
-  std::string pods = q.target->selector;
+  std::string pod_selector = q.target->selector;
   std::string resource = pod_target.resource;
   std::string container = pod_target.container;
-  auto samples = co_await q.metrics->of_resource(std::move(ns), std::move(pods),
+  auto samples = co_await q.metrics->of_resource(std::move(ns), std::move(pod_selector),
                                                  std::move(resource), std::move(container));
   if (!samples) {
     out->recommendation = annotate(
@@ -93,10 +93,10 @@ Task<void> measure_pods(MetricQuery q, autoscalingv2::PodsMetricSource source, M
   out->name = "pods metric " + name;
   out->description = "pods metric value";
   PodTarget pod_target;
-  pod_target.average = milli_of(source.target().average_value());
+  pod_target.average = target_milli_value(source.target().average_value());
   std::string ns = q.ns;
-  std::string pods = q.target->selector;
-  auto samples = co_await q.metrics->of_pods(std::move(ns), std::move(pods), metric);
+  std::string pod_selector = q.target->selector;
+  auto samples = co_await q.metrics->of_pods(std::move(ns), std::move(pod_selector), metric);
   if (!samples) {
     out->recommendation = annotate(samples.error(), "unable to get metric " + name);
     co_return;
@@ -109,19 +109,19 @@ Task<void> measure_pods(MetricQuery q, autoscalingv2::PodsMetricSource source, M
 }
 
 // Computes the replica count from a single value for all pods, and returns the value to report.
-Document<autoscalingv2::MetricValueStatus> recommend_for_total(const MetricQuery& q,
-                                                               autoscalingv2::MetricTarget goal,
-                                                               std::int64_t value,
-                                                               Measurement& out) {
+Document<autoscalingv2::MetricValueStatus> recommend_for_total(
+    const MetricQuery& q, autoscalingv2::MetricTarget metric_target, std::int64_t value,
+    Measurement& out) {
   const ScaleTarget& target = *q.target;
   Document<autoscalingv2::MetricValueStatus> current;
-  if (goal.has_average_value()) {
-    out.recommendation = replicas_for_average(value, milli_of(goal.average_value()),
-                                              target.current_replicas, q.tolerance);
+  if (metric_target.has_average_value()) {
+    out.recommendation =
+        replicas_for_average(value, target_milli_value(metric_target.average_value()),
+                             target.current_replicas, q.tolerance);
     current.edit().set_average_value(milli(out.recommendation->average));
   } else {
-    out.recommendation = replicas_for_value(value, milli_of(goal.value()), target.replicas,
-                                            ready_pods(target), q.tolerance);
+    out.recommendation = replicas_for_value(value, target_milli_value(metric_target.value()),
+                                            target.replicas, ready_pods(target), q.tolerance);
     current.edit().set_value(milli(value));
   }
   return current;
@@ -135,7 +135,7 @@ Task<void> measure_object(MetricQuery q, autoscalingv2::ObjectMetricSource sourc
   const std::string& name = metric.name();
   out->name = kind + " metric " + name;
   out->description = "object metric value";
-  const auto ref = q.kinds->find(object.api_version(), kind);
+  const auto ref = q.mapper->find(object.api_version(), kind);
   if (!ref) {
     out->recommendation = annotate(ref.error(), "unable to map kind " + kind + " to resource");
     co_return;
@@ -179,13 +179,13 @@ Task<void> measure_external(MetricQuery q, autoscalingv2::ExternalMetricSource s
 
 }  // namespace
 
-Task<Measurement> measure(const MetricsClient* metrics, const Kinds* kinds,
+Task<Measurement> measure(const MetricsClient* metrics, const RestMapper* mapper,
                           autoscalingv2::HorizontalPodAutoscaler autoscaler,
                           autoscalingv2::MetricSpec metric, const ScaleTarget* target,
                           WallTime now) {
   using Type = autoscalingv2::MetricSourceType;
   const Type type = metric.type();
-  const MetricQuery q{metrics, kinds, autoscaler.ns(), target, tolerance_of(autoscaler.spec()),
+  const MetricQuery q{metrics, mapper, autoscaler.ns(), target, tolerance_of(autoscaler.spec()),
                       now};
   Measurement out;
   if (type == Type::kResource || type == Type::kContainerResource) {

@@ -26,7 +26,7 @@ struct Measurement {
 };
 
 // Reads `metric` of `autoscaler`. Everything that the arguments refer to must outlive the task.
-Task<Measurement> measure(const MetricsClient* metrics, const Kinds* kinds,
+Task<Measurement> measure(const MetricsClient* metrics, const RestMapper* mapper,
                           autoscalingv2::HorizontalPodAutoscaler autoscaler,
                           autoscalingv2::MetricSpec metric, const ScaleTarget* target,
                           WallTime now);

@@ -38,7 +38,8 @@ Task<Result<Outcome>> CronJobController::reconcile(NamespacedName key) {
   const Result<TimeZone> zone = name.empty() ? TimeZone() : TimeZone::find(name);
   CronPlan plan = plan_cron_job(*cron, jobs_.children_of(*cron), zone, now());
   outcome.requeue_after = plan.requeue_after;
-  for (CronEvent& n : plan.events) event(*cron, n.type, n.reason, std::move(n.message));
+  for (CronEvent& planned : plan.events)
+    event(*cron, planned.type, planned.reason, std::move(planned.message));
   const auto removed = co_await remove_jobs(cron, std::move(plan.removed), &outcome);
   if (!removed) outcome.retry = removed.error();
   if (removed && plan.job) {

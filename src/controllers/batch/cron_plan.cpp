@@ -102,20 +102,20 @@ class CronPlanner {
   batchv1::CronJobSpec spec_;
   std::vector<Ptr<batchv1::Job>> jobs_;
   WallTime now_;
-  std::vector<Ptr<batchv1::Job>> active_;  // runs that have not ended
-  std::optional<WallTime> last_;           // the last run that was started
+  std::vector<Ptr<batchv1::Job>> active_;       // runs that have not ended
+  std::optional<WallTime> last_schedule_time_;  // the last run that was started
   CronPlan plan_;
 };
 
 void CronPlanner::sync_jobs() {
-  last_ = time_of(plan_.status->last_schedule_time());
+  last_schedule_time_ = time_of(plan_.status->last_schedule_time());
   std::set<std::string> listed;
   for (const auto job : plan_.status->active()) listed.insert(job.uid());
   for (const Ptr<batchv1::Job>& job : jobs_) {
     // Manual Jobs (`kubectl create job --from`) are not scheduled runs. A run that is missing from
     // the status was created just before the controller stopped.
     const std::optional<WallTime> run = scheduled_at(*job);
-    if (run) last_ = std::max(last_.value_or(*run), *run);
+    if (run) last_schedule_time_ = std::max(last_schedule_time_.value_or(*run), *run);
     const bool known = listed.erase(job->uid()) > 0;
     if (finished_condition(*job).is_set()) {
       on_job_finished(*job, known);
@@ -128,7 +128,8 @@ void CronPlanner::sync_jobs() {
       report("Normal", "MissingJob", "Active job went missing: " + job.name());
     }
   }
-  if (last_) plan_.status.edit().set_last_schedule_time(format_time(*last_));
+  if (last_schedule_time_)
+    plan_.status.edit().set_last_schedule_time(format_time(*last_schedule_time_));
 }
 
 void CronPlanner::on_job_finished(batchv1::Job job, bool listed) {
@@ -168,7 +169,7 @@ void CronPlanner::schedule(const Result<TimeZone>& zone) {
     return report("Warning", "UnparseableSchedule",
                   "unparseable schedule: \"" + spec_.schedule() + "\" : " + parsed.error().message);
   }
-  WallTime after = last_.value_or(created_at(cron_));
+  WallTime after = last_schedule_time_.value_or(created_at(cron_));
   if (spec_.has_starting_deadline_seconds()) {
     after = std::max(after, now_ - clamped_seconds(spec_.starting_deadline_seconds()));
   }
@@ -201,7 +202,7 @@ void CronPlanner::schedule(const Result<TimeZone>& zone) {
 void CronPlanner::start(WallTime run, const TimeZone& zone) {
   // Jobs are named after their minute: `@every 20s` runs once in each.
   const auto minute = [](WallTime t) { return std::chrono::floor<std::chrono::minutes>(t); };
-  if (last_ && minute(*last_) == minute(run)) return;
+  if (last_schedule_time_ && minute(*last_schedule_time_) == minute(run)) return;
   const batchv1::ConcurrencyPolicy policy = spec_.concurrency_policy();
   if (policy == batchv1::ConcurrencyPolicy::kForbid && !active_.empty()) {
     return report("Normal", "JobAlreadyActive",
@@ -236,12 +237,12 @@ std::optional<WallTime> next_run(const api::Schedule& schedule, const TimeZone& 
   }
   sys_seconds t = std::chrono::floor<std::chrono::minutes>(after) + 1min;
   while (true) {
-    const TimeZone::Offset now = zone.at(t);
-    const auto match = schedule.next(to_civil(t + now.offset));
+    const TimeZone::Offset period = zone.at(t);
+    const auto match = schedule.next(to_civil(t + period.offset));
     if (!match) return std::nullopt;
-    const sys_seconds at = from_civil(*match) - now.offset;
-    if (at < now.until) return at;
-    t = now.until;  // the UTC offset changes before `at`
+    const sys_seconds at = from_civil(*match) - period.offset;
+    if (at < period.until) return at;
+    t = period.until;  // the UTC offset changes before `at`
   }
 }
 
@@ -255,14 +256,14 @@ std::optional<WallTime> last_run(const api::Schedule& schedule, const TimeZone& 
   }
   // Looks back further and further, so that there are few runs between there and now.
   for (Duration back = 1h; true; back *= 24) {
-    const bool all = back > 24h * 365 * 10 || now - after <= back;
+    const bool covers_interval = back > 24h * 365 * 10 || now - after <= back;
     std::optional<WallTime> found;
-    const WallTime from = all ? after : now - std::chrono::duration_cast<seconds>(back);
+    const WallTime from = covers_interval ? after : now - std::chrono::duration_cast<seconds>(back);
     for (auto t = next_run(schedule, zone, from); t && *t <= now;
          t = next_run(schedule, zone, *t)) {
       found = t;
     }
-    if (found || all) return found;
+    if (found || covers_interval) return found;
   }
 }
 

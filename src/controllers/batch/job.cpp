@@ -17,8 +17,7 @@ bool managed_externally(batchv1::Job job) {
 }
 
 // Removes the tracking finalizer from pods whose Job is gone or finished, so that they can be
-// deleted.
-// Its keys are pods.
+// deleted. Its keys are pods.
 class OrphanPodController final : public LoopController {
  public:
   explicit OrphanPodController(Context context)
@@ -46,7 +45,8 @@ class OrphanPodController final : public LoopController {
     Outcome outcome;
     const PodPtr pod = pods_.get(key);
     if (!pod || !is_orphan(*pod)) co_return outcome;
-    auto request = pods_.uncached().patch(key, api::PatchType::strategic, release_patch(*pod));
+    auto request =
+        pods_.uncached().patch(key, api::PatchType::strategic, remove_finalizer_patch(*pod));
     const Result<PodPtr> released = co_await std::move(request);
     if (released) {
       outcome.wrote(pods_.untyped(), *released->object());
@@ -96,7 +96,7 @@ class JobController final : public LoopController {
  private:
   Task<Result<Outcome>> delete_if_expired(Ptr<batchv1::Job> job);
   Task<Result<void>> apply_plan(Ptr<batchv1::Job> job, JobPlan plan, Outcome* outcome);
-  Task<Result<void>> release(std::vector<PodPtr> pods, Outcome* outcome);
+  Task<Result<void>> remove_finalizers(std::vector<PodPtr> pods, Outcome* outcome);
   void report(batchv1::Job job, batchv1::JobStatus status) const;
 
   CachedResource<batchv1::Job> jobs_;
@@ -151,7 +151,7 @@ Task<Result<void>> JobController::apply_plan(Ptr<batchv1::Job> job, JobPlan plan
   for (const PodPtr& pod : plan.uncounted) {
     if (has_job_finalizer(*pod)) tracked.push_back(pod);
   }
-  SKIFF_CO_CHECK(co_await release(std::move(tracked), outcome));
+  SKIFF_CO_CHECK(co_await remove_finalizers(std::move(tracked), outcome));
   SKIFF_CO_CHECK(co_await control_.remove(*job, std::move(plan.uncounted), outcome));
   SKIFF_CO_CHECK(co_await control_.remove(*job, std::move(plan.removed), outcome));
   const auto planned = static_cast<std::int64_t>(plan.created.size());
@@ -162,11 +162,11 @@ Task<Result<void>> JobController::apply_plan(Ptr<batchv1::Job> job, JobPlan plan
   }
   SKIFF_CO_CHECK(co_await jobs_.store_status(job, plan.status, outcome));
   report(*job, *plan.status);
-  SKIFF_CO_CHECK(co_await release(std::move(plan.released), outcome));
+  SKIFF_CO_CHECK(co_await remove_finalizers(std::move(plan.released), outcome));
   co_return created;
 }
 
-Task<Result<void>> JobController::release(std::vector<PodPtr> pods, Outcome* outcome) {
+Task<Result<void>> JobController::remove_finalizers(std::vector<PodPtr> pods, Outcome* outcome) {
   if (pods.empty()) co_return Result<void>{};
   std::vector<Write> writes;
   for (const PodPtr& pod : pods) {
@@ -174,7 +174,7 @@ Task<Result<void>> JobController::release(std::vector<PodPtr> pods, Outcome* out
     write.type = Write::Type::patch;
     write.ref = resources::kPods.at(pod->key());
     write.patch_type = api::PatchType::strategic;
-    write.object = release_patch(*pod).release();
+    write.object = remove_finalizer_patch(*pod).release();
     writes.push_back(std::move(write));
   }
   const auto results = co_await write_in_batches(context_.client, std::move(writes));

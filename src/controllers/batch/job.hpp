@@ -64,6 +64,6 @@ JobPlan plan_job(batchv1::Job job, const JobTally& pods, WallTime now);
 
 inline bool has_job_finalizer(corev1::Pod pod) { return pod.has_finalizer(kJobFinalizer); }
 // The strategic merge patch that removes the finalizer from this pod.
-Document<corev1::Pod> release_patch(corev1::Pod pod);
+Document<corev1::Pod> remove_finalizer_patch(corev1::Pod pod);
 
 }  // namespace skiff::controllers

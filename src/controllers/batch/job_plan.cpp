@@ -370,17 +370,17 @@ Document<corev1::Pod> JobPlanner::new_indexed_pod(std::int64_t index) const {
   return pod;
 }
 
-// Records finished pods in the status and removes their finalizers. When the Job ends, that applies
-// to all of its pods.
+// Records finished pods in the status and plans to remove their finalizers. When the Job ends, that
+// applies to all of its pods.
 void JobPlanner::release_pods() {
-  const bool all = job_.deleting() || result_;
+  const bool release_all = job_.deleting() || result_;
   const std::set<std::string> scaled_down = names_of(plan_.uncounted);
   const auto is_last_failed = [this](const JobPod& pod) {
     const auto last = pod.index ? last_failed_.find(*pod.index) : last_failed_.end();
     return last != last_failed_.end() && last->second->pod == pod.pod;
   };
-  for (const auto& [uid, pod] : all ? pods_.tracked() : pods_.finished()) {
-    if (all ? scaled_down.contains(pod.pod->name()) : is_last_failed(pod)) continue;
+  for (const auto& [uid, pod] : release_all ? pods_.tracked() : pods_.finished()) {
+    if (release_all ? scaled_down.contains(pod.pod->name()) : is_last_failed(pod)) continue;
     plan_.released.push_back(pod.pod);
     if (pod.valid && !uncounted_.contains(uid)) record_finished(pod);
     if (plan_.released.size() >= kMaxReleased) break;  // the rest in the next plan

@@ -34,7 +34,7 @@ class DisruptionController final : public LoopController {
         deployments_(resource<appsv1::Deployment>()),
         replication_controllers_(resource<corev1::ReplicationController>()),
         stateful_sets_(resource<appsv1::StatefulSet>()),
-        kinds_(resource<Crd>()),
+        mapper_(resource<Crd>()),
         scan_counter_(context.env, "disruption") {
     index_by_label(pods_);
     budgets_.add_index(kByLabel, [](policyv1::PodDisruptionBudget budget) {
@@ -93,7 +93,7 @@ class DisruptionController final : public LoopController {
   CachedResource<appsv1::Deployment> deployments_;
   CachedResource<corev1::ReplicationController> replication_controllers_;
   CachedResource<appsv1::StatefulSet> stateful_sets_;
-  Kinds kinds_;
+  RestMapper mapper_;
   ScanCounter scan_counter_;
   const bool incremental_ = sees_all_changes(context_.env);
   std::map<NamespacedName, std::shared_ptr<BudgetTally>> tallies_;
@@ -180,7 +180,7 @@ Task<Result<std::int64_t>> DisruptionController::expected_scale(std::string ns,
       sum += *desired;
       continue;
     }
-    SKIFF_CO_TRY(Ref ref, kinds_.find(owner.api_version(), owner.kind()));
+    SKIFF_CO_TRY(Ref ref, mapper_.find(owner.api_version(), owner.kind()));
     ref = ref.at(ns, owner.name()).sub("scale");
     const auto scale = co_await context_.client->get(ref);
     if (!scale)

@@ -19,9 +19,9 @@ using ApiServicePtr = Ptr<api::apiregistrationv1::APIService>;
 
 constexpr const char* kForeground = "foregroundDeletion";
 constexpr const char* kOrphan = "orphan";
-constexpr const char* kApiServiceKeys = "server";  // key namespace for APIService discovery
-constexpr Duration kRecheckPeriod = 1min;          // aggregated discovery has no change events
-constexpr Duration kSyncTimeout = 30s;             // for the first list of another server's kind
+constexpr const char* kApiServiceNamespace = "server";  // key namespace for APIService discovery
+constexpr Duration kRecheckPeriod = 1min;               // aggregated discovery has no change events
+constexpr Duration kSyncTimeout = 30s;  // for the first list of another server's kind
 constexpr std::size_t kWorkers = 16;
 
 struct Resource {
@@ -77,7 +77,7 @@ class GarbageCollector final : public LoopController {
         read_api_(std::move(read_api)),
         resources_(built_in_resources()),
         built_in_count_(resources_.size()),
-        synced_(context.env.executor),
+        sinks_changed_(context.env.executor),
         scan_counter_(context.env, "garbagecollector") {
     for (std::size_t i = 0; i < resources_.size(); ++i) {
       sinks_.push_back(std::make_unique<Sink>(this, static_cast<std::uint16_t>(i)));
@@ -97,7 +97,7 @@ class GarbageCollector final : public LoopController {
         [this, &queue](const ApiServicePtr& previous, const ApiServicePtr& current) {
           const auto service = current ? *current : *previous;
           if (service.spec().has_service() && read_api_)
-            queue.add({kApiServiceKeys, service.name()});
+            queue.add({kApiServiceNamespace, service.name()});
         });
   }
 
@@ -126,14 +126,14 @@ class GarbageCollector final : public LoopController {
 
   // Feeds one resource into the graph.
   struct Sink final : client::WatchSink {
-    Sink(GarbageCollector* o, std::uint16_t r) : owner(o), resource(r) {}
+    Sink(GarbageCollector* c, std::uint16_t r) : collector(c), resource(r) {}
     void list_begin() override { present.clear(); }
     void list_page(std::vector<ObjectPtr> objects) override;
     void list_end(std::int64_t) override;
     void changes(std::span<const client::WatchEvent> events) override;
     void on_progress(std::int64_t) override {}
 
-    GarbageCollector* owner;
+    GarbageCollector* collector;
     std::uint16_t resource;
     bool synced = false;
     bool overdue = false;  // its first list timed out, so nothing waits for it
@@ -144,11 +144,12 @@ class GarbageCollector final : public LoopController {
   };
 
   void enqueue(const GcCandidates& candidates) {
-    for (const GcCandidate& s : candidates) {
+    for (const GcCandidate& candidate : candidates) {
       // An owner that waits for its dependents visits all of them.
-      const GraphNode* node = graph_.find(s.uid);
-      const std::size_t visits = node && node->foreground ? graph_.count_dependents(s.uid) : 0;
-      queue_->add_after({s.orphan ? kOrphan : "", s.uid}, batch_period(visits));
+      const GraphNode* node = graph_.find(candidate.uid);
+      const std::size_t visits =
+          node && node->foreground ? graph_.count_dependents(candidate.uid) : 0;
+      queue_->add_after({candidate.orphan ? kOrphan : "", candidate.uid}, batch_period(visits));
     }
   }
   std::optional<std::uint16_t> resource_of(metav1::OwnerReference reference) const;
@@ -158,7 +159,7 @@ class GarbageCollector final : public LoopController {
   void stop_monitor(const CustomResource& custom, State state);
   // Updates the resources that the aggregated API server of this APIService provides.
   Task<Result<Outcome>> sync_api_service(std::string service);
-  Task<void> enforce_timeout(Sink* sink);
+  Task<void> mark_overdue_after_timeout(Sink* sink);
   Task<void> reflect_generation(Sink* sink, unsigned generation);
   client::Resource<metav1::PartialObjectMetadata> objects_of(std::uint16_t resource) const {
     return client::Resource<metav1::PartialObjectMetadata>(*context_.client,
@@ -185,7 +186,7 @@ class GarbageCollector final : public LoopController {
   std::vector<Resource> resources_;  // the built-in ones first
   const std::size_t built_in_count_;
   std::vector<std::unique_ptr<Sink>> sinks_;
-  Signal synced_;
+  Signal sinks_changed_;
   ScanCounter scan_counter_;
   OwnerGraph graph_;
   WorkQueue* queue_ = nullptr;
@@ -193,7 +194,7 @@ class GarbageCollector final : public LoopController {
 
 // A fast check on the raw JSON, so that objects without owners are never parsed. Inside string
 // values the quotes are escaped, so they do not match.
-bool needs_processing(const api::Object& object) {
+bool may_need_graph_node(const api::Object& object) {
   const std::string_view json = object.json();
   return json.find("\"ownerReferences\"") != std::string_view::npos ||
          json.find("\"deletionTimestamp\"") != std::string_view::npos;
@@ -202,28 +203,29 @@ bool needs_processing(const api::Object& object) {
 void GarbageCollector::Sink::list_page(std::vector<ObjectPtr> objects) {
   for (const ObjectPtr& object : objects) {
     if (synced) present.insert(object->uid());
-    if (!needs_processing(*object)) continue;
-    owner->enqueue(owner->graph_.put(GraphNode::from(resource, *AnyObject(object))));
+    if (!may_need_graph_node(*object)) continue;
+    collector->enqueue(collector->graph_.put(GraphNode::from(resource, *AnyObject(object))));
   }
 }
 
 void GarbageCollector::Sink::list_end(std::int64_t) {
   if (synced) {
-    owner->enqueue(owner->graph_.replace(resource, present));
+    collector->enqueue(collector->graph_.replace(resource, present));
     present.clear();
     return;
   }
   synced = true;
-  owner->synced_.notify_all();
+  collector->sinks_changed_.notify_all();
 }
 
 void GarbageCollector::Sink::changes(std::span<const client::WatchEvent> events) {
   for (const client::WatchEvent& event : events) {
     const api::Object& object = *event.object;
     if (event.type == client::WatchEvent::Type::deleted) {
-      owner->enqueue(owner->graph_.erase(object.uid()));
-    } else if (needs_processing(object) || owner->graph_.has_any(resource)) {
-      owner->enqueue(owner->graph_.put(GraphNode::from(resource, *AnyObject(event.object))));
+      collector->enqueue(collector->graph_.erase(object.uid()));
+    } else if (may_need_graph_node(object) || collector->graph_.has_any(resource)) {
+      collector->enqueue(
+          collector->graph_.put(GraphNode::from(resource, *AnyObject(event.object))));
     }
   }
 }
@@ -252,9 +254,9 @@ void GarbageCollector::start_monitor(const CustomResource& custom, Origin origin
   sink->state = State::served;
   sink->origin = origin;
   ++sink->generation;
-  synced_.notify_all();
+  sinks_changed_.notify_all();
   if (origin == Origin::aggregated)
-    group_->spawn("sync timeout of " + custom.ref.resource, enforce_timeout(sink));
+    group_->spawn("sync timeout of " + custom.ref.resource, mark_overdue_after_timeout(sink));
   group_->spawn("garbage collector " + custom.ref.resource,
                 reflect_generation(sink, sink->generation));
 }
@@ -265,12 +267,12 @@ void GarbageCollector::stop_monitor(const CustomResource& custom, State state) {
   sinks_[index]->state = state;
   ++sinks_[index]->generation;
   enqueue(graph_.replace(static_cast<std::uint16_t>(index), {}));
-  synced_.notify_all();
+  sinks_changed_.notify_all();
 }
 
 Task<void> GarbageCollector::reflect_generation(Sink* sink, unsigned generation) {
   const auto until_replaced = [](GarbageCollector* self, Sink* s, unsigned own) -> Task<void> {
-    while (s->generation == own) co_await self->synced_.wait();
+    while (s->generation == own) co_await self->sinks_changed_.wait();
   };
   Ref ref = resources_[sink->resource].ref;
   client::ListOptions everything;
@@ -279,10 +281,10 @@ Task<void> GarbageCollector::reflect_generation(Sink* sink, unsigned generation)
   co_await race(std::move(reflecting), until_replaced(this, sink, generation));
 }
 
-Task<void> GarbageCollector::enforce_timeout(Sink* sink) {
+Task<void> GarbageCollector::mark_overdue_after_timeout(Sink* sink) {
   co_await context_.env.clock->sleep_for(kSyncTimeout);
   sink->overdue = true;
-  synced_.notify_all();
+  sinks_changed_.notify_all();
 }
 
 // An unavailable server keeps its known resources, because its objects may own local ones.
@@ -300,23 +302,24 @@ Task<Result<Outcome>> GarbageCollector::sync_api_service(std::string name) {
     outcome.requeue_after = kRecheckPeriod;
   }
   std::vector<CustomResource>& before = aggregated_[name];
-  for (const CustomResource& had : before) {
-    const bool has = std::ranges::any_of(
-        served, [&](const CustomResource& r) { return r.ref.resource == had.ref.resource; });
-    if (!has) stop_monitor(had, State::unserved);
+  for (const CustomResource& old_resource : before) {
+    const bool still_served = std::ranges::any_of(served, [&](const CustomResource& r) {
+      return r.ref.resource == old_resource.ref.resource;
+    });
+    if (!still_served) stop_monitor(old_resource, State::unserved);
   }
-  for (const CustomResource& has : served) start_monitor(has, Origin::aggregated);
+  for (const CustomResource& custom : served) start_monitor(custom, Origin::aggregated);
   before = std::move(served);
   co_return outcome;
 }
 
 Task<Result<Outcome>> GarbageCollector::reconcile(NamespacedName key) {
-  if (key.ns == kApiServiceKeys) co_return co_await sync_api_service(std::move(key.name));
+  if (key.ns == kApiServiceNamespace) co_return co_await sync_api_service(std::move(key.name));
   // In an incomplete graph, owners would seem to have no dependents.
-  const auto known = [](const auto& s) {
+  const auto is_ready = [](const auto& s) {
     return s->synced || s->overdue || s->state != State::served;
   };
-  while (!std::ranges::all_of(sinks_, known)) co_await synced_.wait();
+  while (!std::ranges::all_of(sinks_, is_ready)) co_await sinks_changed_.wait();
   const GraphNode* node = graph_.find(key.name);
   if (node == nullptr) co_return Outcome{};
   GraphNode copy = *node;

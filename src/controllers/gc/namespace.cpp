@@ -68,11 +68,11 @@ class NamespaceController final : public LoopController {
 
  private:
   Task<Result<RemainingContent>> delete_all_content(std::string ns);
-  Task<void> add_aggregated(std::vector<ContentResource>* contents, RemainingContent* remains);
-  Task<Result<void>> delete_content(Ref ref, RemainingContent* remains);
-  Task<Result<void>> count_remaining(Ref ref, RemainingContent* remains);
+  Task<void> add_aggregated(std::vector<ContentResource>* contents, RemainingContent* remaining);
+  Task<Result<void>> delete_content(Ref ref, RemainingContent* remaining);
+  Task<Result<void>> count_remaining(Ref ref, RemainingContent* remaining);
   Task<Result<void>> delete_objects(Ref ref, std::vector<ObjectPtr> items,
-                                    RemainingContent* remains);
+                                    RemainingContent* remaining);
   Task<Result<void>> finalize(NamespacePtr ns);
 
   CachedResource<corev1::Namespace> namespaces_;
@@ -96,14 +96,14 @@ Task<Result<Outcome>> NamespaceController::reconcile(NamespacedName key) {
     outcome.requeue_after = start - current;
     co_return outcome;
   }
-  SKIFF_CO_TRY(const RemainingContent remains, co_await delete_all_content(ns->name()));
-  auto status = namespace_status(*ns, remains, now());
+  SKIFF_CO_TRY(const RemainingContent remaining, co_await delete_all_content(ns->name()));
+  auto status = namespace_status(*ns, remaining, now());
   if (*status != ns->status()) {
     Document next(*ns);
     next.edit().set_status(std::move(status));
     SKIFF_CO_TRY(ns, co_await namespaces_.update(std::move(next), &outcome, "status"));
   }
-  if (remains.empty()) {
+  if (remaining.empty()) {
     SKIFF_CO_CHECK(co_await finalize(ns));
     outcome.removed(namespaces_.untyped(), *ns.object());
     co_return outcome;
@@ -115,32 +115,32 @@ Task<Result<Outcome>> NamespaceController::reconcile(NamespacedName key) {
 
 // Pods are deleted first (KEP-5080), so that the resources they depend on outlive them.
 Task<Result<RemainingContent>> NamespaceController::delete_all_content(std::string ns) {
-  RemainingContent remains;
+  RemainingContent remaining;
   std::vector<ContentResource> contents = namespace_content();
   for (const auto definition : definitions_.all()) {
     const auto custom = custom_resource(*definition);
     if (!custom || !custom->namespaced) continue;
     contents.push_back({custom->ref.group, custom->ref.version, custom->ref.resource});
   }
-  co_await add_aggregated(&contents, &remains);
+  co_await add_aggregated(&contents, &remaining);
   for (const ContentResource& content : contents) {
-    const bool pods = content.group.empty() && content.plural == "pods";
+    const bool is_pods = content.group.empty() && content.plural == "pods";
     Ref ref{content.group, content.version, content.plural, ns, "", ""};
-    const Result<void> done = co_await delete_content(std::move(ref), &remains);
+    const Result<void> done = co_await delete_content(std::move(ref), &remaining);
     // A CRD and all its objects may be deleted at any time.
     if (!done && done.error().code != Code::not_found) {
-      remains.failure = done.error().message;
+      remaining.failure = done.error().message;
       log::warn("controllers", "failed to delete namespace content",
                 {{"namespace", ns}, {"resource", content.plural}, {"error", done.error()}});
     }
-    if (pods && (!done || !remains.instances.empty())) break;
+    if (is_pods && (!done || !remaining.instances.empty())) break;
   }
-  co_return remains;
+  co_return remaining;
 }
 
 // Adds the namespaced resources of aggregated API servers.
 Task<void> NamespaceController::add_aggregated(std::vector<ContentResource>* contents,
-                                               RemainingContent* remains) {
+                                               RemainingContent* remaining) {
   if (!read_api_) co_return;
   std::vector<std::pair<std::string, std::string>> aggregated;
   for (const auto service : api_services_.all()) {
@@ -156,13 +156,13 @@ Task<void> NamespaceController::add_aggregated(std::vector<ContentResource>* con
         }
       }
     } else {
-      remains->undiscovered.push_back(group + "/" + version);
+      remaining->undiscovered.push_back(group + "/" + version);
     }
   }
 }
 
 // Deletes everything, then counts what is still there.
-Task<Result<void>> NamespaceController::delete_content(Ref ref, RemainingContent* remains) {
+Task<Result<void>> NamespaceController::delete_content(Ref ref, RemainingContent* remaining) {
   client::ListOptions options;
   options.limit = kPageSize;
   bool any = false;
@@ -171,22 +171,22 @@ Task<Result<void>> NamespaceController::delete_content(Ref ref, RemainingContent
     any = any || !page.items.empty();
     options.continue_token = std::move(page.continue_token);
     if (scan_counter_.examine(page.items.size())) co_await yield();
-    SKIFF_CO_CHECK(co_await delete_objects(ref, std::move(page.items), remains));
+    SKIFF_CO_CHECK(co_await delete_objects(ref, std::move(page.items), remaining));
   } while (!options.continue_token.empty());
-  if (any) co_return co_await count_remaining(std::move(ref), remains);
+  if (any) co_return co_await count_remaining(std::move(ref), remaining);
   co_return Result<void>{};
 }
 
-Task<Result<void>> NamespaceController::count_remaining(Ref ref, RemainingContent* remains) {
+Task<Result<void>> NamespaceController::count_remaining(Ref ref, RemainingContent* remaining) {
   client::ListOptions options;
   options.limit = kPageSize;
   do {
     SKIFF_CO_TRY(client::List page, co_await context_.client->list(ref, options));
     options.continue_token = std::move(page.continue_token);
     for (const ObjectPtr& object : page.items) {
-      ++remains->instances[ref.resource + "." + ref.group];
+      ++remaining->instances[ref.resource + "." + ref.group];
       for (const std::string& finalizer : api::object_meta(object->root()).finalizers()) {
-        ++remains->finalizers[finalizer];
+        ++remaining->finalizers[finalizer];
       }
     }
     if (scan_counter_.examine(page.items.size())) co_await yield();
@@ -195,7 +195,7 @@ Task<Result<void>> NamespaceController::count_remaining(Ref ref, RemainingConten
 }
 
 Task<Result<void>> NamespaceController::delete_objects(Ref ref, std::vector<ObjectPtr> items,
-                                                       RemainingContent* remains) {
+                                                       RemainingContent* remaining) {
   std::vector<Write> writes;
   for (const ObjectPtr& object : items) {
     if (object->deleting()) continue;
@@ -206,7 +206,7 @@ Task<Result<void>> NamespaceController::delete_objects(Ref ref, std::vector<Obje
   const auto results = co_await write_in_batches(context_.client, std::move(writes));
   for (const auto& result : results) {
     if (result || result.error().code == Code::not_found) continue;
-    remains->failure = result.error().message;
+    remaining->failure = result.error().message;
   }
   co_return Result<void>{};
 }
@@ -256,50 +256,52 @@ std::vector<ContentResource> namespace_content() {
 }
 
 Document<corev1::NamespaceStatus> namespace_status(corev1::Namespace ns,
-                                                   const RemainingContent& remains, WallTime now) {
+                                                   const RemainingContent& remaining,
+                                                   WallTime now) {
   Document status(ns.status());
   status.edit().set_phase("Terminating");
-  const auto add_condition = [&](std::string_view type, bool yes, std::string_view reason,
+  const auto add_condition = [&](std::string_view type, bool is_true, std::string_view reason,
                                  std::string_view message) {
-    set_condition(status.edit(), {type, yes ? "True" : "False", reason, message}, now);
+    set_condition(status.edit(), {type, is_true ? "True" : "False", reason, message}, now);
   };
-  if (remains.undiscovered.empty()) {
+  if (remaining.undiscovered.empty()) {
     add_condition("NamespaceDeletionDiscoveryFailure", false, "ResourcesDiscovered",
                   "All resources successfully discovered");
   } else {
-    std::string which;
-    for (const std::string& version : remains.undiscovered) {
-      which += (which.empty() ? "" : ", ") + version + ": stale GroupVersion discovery: " + version;
+    std::string failures;
+    for (const std::string& version : remaining.undiscovered) {
+      failures +=
+          (failures.empty() ? "" : ", ") + version + ": stale GroupVersion discovery: " + version;
     }
     add_condition("NamespaceDeletionDiscoveryFailure", true, "DiscoveryFailed",
                   "Discovery failed for some groups, " +
-                      std::to_string(remains.undiscovered.size()) +
-                      " failing: unable to retrieve the complete list of server APIs: " + which);
+                      std::to_string(remaining.undiscovered.size()) +
+                      " failing: unable to retrieve the complete list of server APIs: " + failures);
   }
   add_condition("NamespaceDeletionGroupVersionParsingFailure", false, "ParsedGroupVersions",
                 "All legacy kube types successfully parsed");
-  if (remains.failure.empty()) {
+  if (remaining.failure.empty()) {
     add_condition("NamespaceDeletionContentFailure", false, "ContentDeleted",
                   "All content successfully deleted, may be waiting on finalization");
   } else {
     add_condition("NamespaceDeletionContentFailure", true, "ContentDeletionFailed",
-                  "Failed to delete all resource types, 1 remaining: " + remains.failure);
+                  "Failed to delete all resource types, 1 remaining: " + remaining.failure);
   }
-  if (remains.instances.empty()) {
+  if (remaining.instances.empty()) {
     add_condition("NamespaceContentRemaining", false, "ContentRemoved",
                   "All content successfully removed");
   } else {
     add_condition("NamespaceContentRemaining", true, "SomeResourcesRemain",
                   "Some resources are remaining: " +
-                      join_counts(remains.instances, " has ", " resource instances"));
+                      join_counts(remaining.instances, " has ", " resource instances"));
   }
-  if (remains.finalizers.empty()) {
+  if (remaining.finalizers.empty()) {
     add_condition("NamespaceFinalizersRemaining", false, "ContentHasNoFinalizers",
                   "All content-preserving finalizers finished");
   } else {
     add_condition("NamespaceFinalizersRemaining", true, "SomeFinalizersRemain",
                   "Some content in the namespace has finalizers remaining: " +
-                      join_counts(remains.finalizers, " in ", " resource instances"));
+                      join_counts(remaining.finalizers, " in ", " resource instances"));
   }
   return status;
 }

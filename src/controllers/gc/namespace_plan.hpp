@@ -20,7 +20,7 @@ struct RemainingContent {
 
 // The five conditions of a Terminating namespace.
 Document<corev1::NamespaceStatus> namespace_status(corev1::Namespace ns,
-                                                   const RemainingContent& remains, WallTime now);
+                                                   const RemainingContent& remaining, WallTime now);
 
 struct ContentResource {
   std::string group;

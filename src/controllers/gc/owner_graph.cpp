@@ -50,12 +50,12 @@ std::vector<const GraphNode*> OwnerGraph::blocking_dependents(const std::string&
 
 void OwnerGraph::mark_verified(const std::string& owner, std::uint16_t resource) {
   const auto it = owners_.find(owner);
-  if (it != owners_.end()) it->second.verified = resource;
+  if (it != owners_.end()) it->second.verified_resource = resource;
 }
 
 void OwnerGraph::mark_unverified(const std::string& owner) {
   const auto it = owners_.find(owner);
-  if (it != owners_.end()) it->second.verified.reset();
+  if (it != owners_.end()) it->second.verified_resource.reset();
 }
 
 bool OwnerGraph::has_any(std::uint16_t resource) const {
@@ -75,7 +75,7 @@ void OwnerGraph::link(const GraphNode& node, const OwnerEdge& owner, GcCandidate
   const GraphNode* seen = find(owner.uid);
   const bool waits = seen != nullptr && seen->foreground;
   // The owner's existence has not been verified, or it is in foreground deletion.
-  if (!entry.verified || waits) out.push_back({node.uid});
+  if (!entry.verified_resource || waits) out.push_back({node.uid});
 }
 
 void OwnerGraph::unlink(const std::string& dependent, const std::string& owner, GcCandidates& out) {
@@ -135,7 +135,7 @@ GcCandidates OwnerGraph::erase(const std::string& uid) {
   }
   const auto entry = owners_.find(uid);
   if (entry == owners_.end()) return out;
-  entry->second.verified.reset();
+  entry->second.verified_resource.reset();
   for (const std::string& dependent : entry->second.dependents) out.push_back({dependent});
   return out;
 }
@@ -148,8 +148,8 @@ GcCandidates OwnerGraph::replace(std::uint16_t resource, const std::set<std::str
   GcCandidates out;
   for (const auto& [uid, owner] : owners_) {
     if (present.contains(uid)) continue;
-    if (owner.verified == resource) gone.insert(uid);
-    if (owner.verified) continue;
+    if (owner.verified_resource == resource) gone.insert(uid);
+    if (owner.verified_resource) continue;
     // A lookup in progress may still report an owner whose deletion this list has skipped.
     for (const std::string& dependent : owner.dependents) out.push_back({dependent});
   }

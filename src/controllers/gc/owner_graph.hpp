@@ -71,7 +71,7 @@ class OwnerGraph {
  private:
   struct Owner {
     std::set<std::string> dependents;
-    std::optional<std::uint16_t> verified;
+    std::optional<std::uint16_t> verified_resource;
   };
   void link(const GraphNode& node, const OwnerEdge& owner, GcCandidates& out);
   void unlink(const std::string& dependent, const std::string& owner, GcCandidates& out);

@@ -129,10 +129,10 @@ Controllers::Controllers(Env env, const ClientOf& client_of, client::InformerFac
     state_->create(
         state_->entries.emplace_back(State::Entry{std::move(descriptor), context, nullptr}));
   };
-  for (const BuiltinController& known : kControllers) {
-    if (state_->options.disabled.contains(known.name)) continue;
-    add({std::string(known.name) + "-controller", std::string(known.account),
-         [this, &known](Context context) { return known.make(context, state_->options); }});
+  for (const BuiltinController& builtin : kControllers) {
+    if (state_->options.disabled.contains(builtin.name)) continue;
+    add({std::string(builtin.name) + "-controller", std::string(builtin.account),
+         [this, &builtin](Context context) { return builtin.make(context, state_->options); }});
   }
   for (const ControllerDescriptor& descriptor : state_->options.additional) add(descriptor);
 }
@@ -150,7 +150,7 @@ void Controllers::start(TaskGroup& group) {
 
 std::vector<std::string_view> Controllers::names() {
   std::vector<std::string_view> out;
-  for (const BuiltinController& known : kControllers) out.push_back(known.name);
+  for (const BuiltinController& builtin : kControllers) out.push_back(builtin.name);
   return out;
 }
 

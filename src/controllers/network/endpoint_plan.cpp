@@ -31,12 +31,12 @@ std::string identity(Endpoint endpoint) {
 
 // The planned state of an existing slice.
 struct Draft {
-  std::size_t size() const { return kept.size() + added.size(); }
+  std::size_t size() const { return kept.size() + planned.size(); }
 
   Ptr<EndpointSlice> slice;
   bool changed = false;
-  EndpointRefs added;
-  ListView<Endpoint> kept = api::absent<ListView<Endpoint>>();  // precede `added`
+  EndpointRefs planned;
+  ListView<Endpoint> kept = api::absent<ListView<Endpoint>>();  // precede `planned`
 };
 
 bool has_same_metadata(EndpointSlice slice, EndpointSlice prototype) {
@@ -60,7 +60,7 @@ Document<EndpointSlice> make_slice(const EndpointGroup& group, ListView<Endpoint
 // Moves endpoints into a draft slice until it is full or none are left.
 void fill(Draft& draft, EndpointRefs& left) {
   while (!left.empty() && draft.size() < kMaxPerSlice) {
-    draft.added.push_back(left.back());
+    draft.planned.push_back(left.back());
     left.pop_back();
     draft.changed = true;
   }
@@ -120,7 +120,7 @@ class EndpointPlanner {
       }
       ++families_[desired->address_type];
       if (!draft.changed || !reserve_copy(desired->ports)) continue;
-      update(*draft.slice, make_slice(*desired, draft.kept, draft.added));
+      update(*draft.slice, make_slice(*desired, draft.kept, draft.planned));
       if (scan_counter_->examine(draft.size())) co_await yield();
     }
     while (!left.empty()) {
@@ -163,12 +163,12 @@ class EndpointPlanner {
     }
     for (const Endpoint present : endpoints) {
       if (changed_ && !changed_->names.contains(present.target_ref().name())) {
-        draft.added.push_back(present);
+        draft.planned.push_back(present);
         continue;
       }
       const auto wanted = desired.extract(identity(present));
       if (!wanted || wanted.mapped() != present) draft.changed = true;
-      if (wanted) draft.added.push_back(wanted.mapped());
+      if (wanted) draft.planned.push_back(wanted.mapped());
     }
     return endpoints.size();
   }
@@ -199,7 +199,7 @@ class EndpointPlanner {
   void add(const EndpointGroup& group, std::span<const Endpoint> endpoints) {
     ++families_[group.address_type];
     if (!reserve_copy(group.ports)) return;
-    added_.push_back(make_slice(group, api::absent<ListView<Endpoint>>(), endpoints));
+    new_slices_.push_back(make_slice(group, api::absent<ListView<Endpoint>>(), endpoints));
   }
 
   // Plans to replace the content of `present` by that of `next`.
@@ -214,7 +214,7 @@ class EndpointPlanner {
 
   // A slice to delete and one to create, of one family, are one update.
   void recycle() {
-    for (Document<EndpointSlice>& added : added_) {
+    for (Document<EndpointSlice>& added : new_slices_) {
       const auto spare = std::ranges::find_if(
           spare_, [&](const Draft& d) { return d.slice->address_type() == added->address_type(); });
       if (spare != spare_.end()) {
@@ -232,9 +232,9 @@ class EndpointPlanner {
   const std::optional<ChangedPods>& changed_;
   ScanCounter* scan_counter_;
   std::map<std::string, std::vector<Draft>> drafts_;
-  std::map<std::string, int> families_;         // kept and new slices, by address family
-  std::vector<Document<EndpointSlice>> added_;  // without metadata
-  std::vector<Draft> spare_;                    // slices that are no longer needed
+  std::map<std::string, int> families_;              // kept and new slices, by address family
+  std::vector<Document<EndpointSlice>> new_slices_;  // without metadata
+  std::vector<Draft> spare_;                         // slices that are no longer needed
   SliceChanges out_;
   Budget copies_{kBurstBytes};
 };

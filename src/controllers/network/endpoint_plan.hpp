@@ -54,9 +54,9 @@ SlicePorts resolve_ports(corev1::Service service, corev1::Pod pod);
 
 using ZoneOf = std::function<std::string(const std::string& node)>;
 // The endpoints of those `pods` that `service` selects.
-Task<std::vector<EndpointGroup>> service_groups(Ptr<corev1::Service> service,
-                                                std::vector<Ptr<corev1::Pod>> pods, ZoneOf zone_of,
-                                                ScanCounter* scan_counter);
+Task<std::vector<EndpointGroup>> endpoint_groups_of(Ptr<corev1::Service> service,
+                                                    std::vector<Ptr<corev1::Pod>> pods,
+                                                    ZoneOf zone_of, ScanCounter* scan_counter);
 // The endpoints of the slices that mirror a custom Endpoints object.
 std::vector<EndpointGroup> mirrored_groups(corev1::Endpoints endpoints);
 

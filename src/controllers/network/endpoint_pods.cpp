@@ -175,9 +175,9 @@ SlicePorts resolve_ports(corev1::Service service, corev1::Pod pod) {
   return to_list(std::move(out));
 }
 
-Task<std::vector<EndpointGroup>> service_groups(Ptr<corev1::Service> service,
-                                                std::vector<Ptr<corev1::Pod>> pods, ZoneOf zone_of,
-                                                ScanCounter* scan_counter) {
+Task<std::vector<EndpointGroup>> endpoint_groups_of(Ptr<corev1::Service> service,
+                                                    std::vector<Ptr<corev1::Pod>> pods,
+                                                    ZoneOf zone_of, ScanCounter* scan_counter) {
   const auto selector = api::LabelSelector::from_map(service->spec().selector().json());
   std::map<std::string, EndpointGroup> groups;
   PortLists lists(*service);

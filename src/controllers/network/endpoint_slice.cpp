@@ -10,14 +10,14 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr const char* kSlicesOf = "service and manager";
+constexpr const char* kSlicesByServiceAndManager = "service and manager";
 constexpr const char* kSlicesByPod = "pod";
 constexpr const char* kTopologyMode = "topology mode";  // an index of Services, and its only key
 constexpr const char* kManager = "endpointslice-controller.k8s.io";
-constexpr const char* kMirror = "endpointslicemirroring-controller.k8s.io";
+constexpr const char* kMirroringManager = "endpointslicemirroring-controller.k8s.io";
 constexpr const char* kSkipMirror = "endpointslice.kubernetes.io/skip-mirror";
 constexpr const char* kTriggerTime = "endpoints.kubernetes.io/last-change-trigger-time";
-constexpr const char* kLeader = "control-plane.alpha.kubernetes.io/leader";
+constexpr const char* kLeaderAnnotation = "control-plane.alpha.kubernetes.io/leader";
 
 std::string slices_key(const std::string& ns, const std::string& service,
                        const std::string& manager) {
@@ -82,7 +82,7 @@ class SliceWriter : public LoopController {
         manager_(manager),
         slices_(resource<EndpointSlice>()),
         scan_counter_(context.env, name) {
-    slices_.add_index(kSlicesOf, slices_keys);
+    slices_.add_index(kSlicesByServiceAndManager, slices_keys);
   }
 
   std::string_view name() const override { return name_; }
@@ -99,7 +99,7 @@ class SliceWriter : public LoopController {
   }
 
   std::vector<Ptr<EndpointSlice>> existing(const NamespacedName& key) const {
-    return slices_.by_index(kSlicesOf, slices_key(key.ns, key.name, manager_));
+    return slices_.by_index(kSlicesByServiceAndManager, slices_key(key.ns, key.name, manager_));
   }
 
   struct Applied {
@@ -174,24 +174,24 @@ class EndpointSliceController final : public SliceWriter {
  public:
   explicit EndpointSliceController(Context context)
       : SliceWriter(context, "endpointslice", kManager),
-        pods_(context),
+        service_pods_(context),
         nodes_(resource<corev1::Node>()) {
     slices_.add_index(kSlicesByPod, pods_of_slice);
-    index_by_node(pods_.pods());
-    pods_.services().add_index(kTopologyMode, [](corev1::Service service) {
+    index_by_node(service_pods_.pods());
+    service_pods_.services().add_index(kTopologyMode, [](corev1::Service service) {
       return std::vector<std::string>(uses_topology_mode(service) ? 1 : 0, kTopologyMode);
     });
   }
 
   void watch(WorkQueue& queue) override {
-    pods_.watch(queue, [this](const NamespacedName& service, corev1::Pod pod) {
-      triggers_.try_emplace(service, now());
+    service_pods_.watch(queue, [this](const NamespacedName& service, corev1::Pod pod) {
+      trigger_times_.try_emplace(service, now());
       record_change(service, pod);
     });
     watch_slices([this](const NamespacedName& service, std::string id) {
       const auto known = pending_.find(service);
       if (known != pending_.end()) known->second.seen_writes.insert(std::move(id));
-      pods_.enqueue(service);
+      service_pods_.enqueue(service);
     });
     nodes_.add_handler([this, &queue](const auto& previous, const auto& current) {
       node_changed(previous, current, queue);
@@ -200,9 +200,9 @@ class EndpointSliceController final : public SliceWriter {
 
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     std::optional<WallTime> trigger;
-    if (const auto entry = triggers_.extract(key)) trigger = entry.mapped();
+    if (const auto entry = trigger_times_.extract(key)) trigger = entry.mapped();
     auto before = pending_.extract(key);
-    const auto service = pods_.services().get(key);
+    const auto service = service_pods_.services().get(key);
     // The garbage collector deletes the slices of a deleted Service.
     if (!has_managed_endpoints(*service)) co_return Outcome{};
     // Everything is read before the first suspension, and later changes go into a new entry.
@@ -217,16 +217,16 @@ class EndpointSliceController final : public SliceWriter {
         !uses_topology_mode(*service)) {
       input.changed = changed_pods(key.ns, std::move(before.mapped().pods), pods);
     } else {
-      pods = pods_.candidates(key);
+      pods = service_pods_.candidates(key);
     }
     ZoneOf zone_of = [this](const std::string& node) { return zone_in(nodes_.get("", node)); };
     input.desired =
-        co_await service_groups(service, std::move(pods), std::move(zone_of), &scan_counter_);
+        co_await endpoint_groups_of(service, std::move(pods), std::move(zone_of), &scan_counter_);
     if (uses_topology_mode(*service)) add_zone_hints(*service, input.desired);
     SliceChanges changes = co_await plan_slices(std::move(input), &scan_counter_);
     set_trigger_time(changes, trigger);
     Applied applied = co_await apply(std::move(changes));
-    if (trigger && applied.outcome.retry) triggers_[key] = *trigger;
+    if (trigger && applied.outcome.retry) trigger_times_[key] = *trigger;
     if (const auto next = pending_.find(key); next != pending_.end()) {
       next->second.plan_applied = applied.complete;
       next->second.own_writes = std::move(applied.write_ids);
@@ -263,7 +263,7 @@ class EndpointSliceController final : public SliceWriter {
                            std::vector<Ptr<corev1::Pod>>& pods) const {
     ChangedPods changed{std::move(names), {}};
     for (const std::string& name : changed.names) {
-      if (auto pod = pods_.pods().get(ns, name)) pods.push_back(std::move(pod));
+      if (auto pod = service_pods_.pods().get(ns, name)) pods.push_back(std::move(pod));
       for (const auto& slice : slices_.by_index(kSlicesByPod, ns + "/" + name)) {
         changed.slices.insert(slice->name());
       }
@@ -274,16 +274,16 @@ class EndpointSliceController final : public SliceWriter {
   void node_changed(const Ptr<corev1::Node>& previous, const Ptr<corev1::Node>& current,
                     WorkQueue& queue) {
     if (changes_capacity(*previous, *current)) {
-      for (const auto& service : pods_.services().by_index(kTopologyMode, kTopologyMode)) {
+      for (const auto& service : service_pods_.services().by_index(kTopologyMode, kTopologyMode)) {
         queue.add_after(service->key(), batch_period(nodes_.size()));
       }
     }
     if (zone_in(previous) == zone_in(current)) return;
     const std::string& node = (current ? current : previous)->name();
-    for (const auto& pod : pods_.pods().by_index(kPodsByNode, node)) {
-      for (const NamespacedName& service : pods_.services_of(*pod)) {
+    for (const auto& pod : service_pods_.pods().by_index(kPodsByNode, node)) {
+      for (const NamespacedName& service : service_pods_.services_of(*pod)) {
         record_change(service, *pod);
-        pods_.enqueue(service);
+        service_pods_.enqueue(service);
       }
     }
   }
@@ -300,17 +300,18 @@ class EndpointSliceController final : public SliceWriter {
     if (!reason.empty()) event(service, "Warning", "TopologyAwareHintsDisabled", reason);
   }
 
-  ServicePods pods_;
+  ServicePods service_pods_;
   CachedResource<corev1::Node> nodes_;
   const bool incremental_ = sees_all_changes(context_.env);
-  std::map<NamespacedName, WallTime> triggers_;  // each queued Service's oldest unwritten change
+  std::map<NamespacedName, WallTime>
+      trigger_times_;  // each queued Service's oldest unwritten change
   std::map<NamespacedName, Pending> pending_;
 };
 
 class MirroringController final : public SliceWriter {
  public:
   explicit MirroringController(Context context)
-      : SliceWriter(context, "endpointslicemirroring", kMirror),
+      : SliceWriter(context, "endpointslicemirroring", kMirroringManager),
         endpoints_(resource<corev1::Endpoints>()),
         services_(resource<corev1::Service>()) {}
 
@@ -330,7 +331,7 @@ class MirroringController final : public SliceWriter {
       SliceInput input;
       input.desired = mirrored_groups(*endpoints);
       input.existing = existing(key);
-      input.prototype = slice_prototype(*endpoints, kMirror, false);
+      input.prototype = slice_prototype(*endpoints, kMirroringManager, false);
       changes = co_await plan_slices(std::move(input), &scan_counter_);
     } else {
       for (auto& slice : existing(key)) {
@@ -344,7 +345,7 @@ class MirroringController final : public SliceWriter {
  private:
   bool should_mirror(corev1::Endpoints endpoints) const {
     if (endpoints.deleting() || endpoints.labels()[kSkipMirror] == "true" ||
-        endpoints.annotations().contains(kLeader)) {
+        endpoints.annotations().contains(kLeaderAnnotation)) {
       return false;
     }
     const auto service = services_.get(endpoints.key());

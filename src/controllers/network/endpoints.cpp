@@ -54,7 +54,7 @@ class AddressTally final : public PodTally {
   }
 
   // The resourceVersion of the Endpoints object that matches the last first_pods(); "" for none.
-  std::string written;
+  std::string written_version;
 
  private:
   Ptr<corev1::Service> service_;
@@ -68,25 +68,25 @@ class EndpointsController final : public LoopController {
  public:
   explicit EndpointsController(Context context)
       : LoopController(context),
-        pods_(context),
+        service_pods_(context),
         endpoints_(resource<corev1::Endpoints>()),
         scan_counter_(context.env, "endpoints") {}
 
   std::string_view name() const override { return "endpoints"; }
 
   void watch(WorkQueue& queue) override {
-    pods_.watch(queue, [this](const NamespacedName& service, corev1::Pod pod) {
+    service_pods_.watch(queue, [this](const NamespacedName& service, corev1::Pod pod) {
       const auto tally = tallies_.find(service);
       if (tally == tallies_.end()) return;
       if (pod.is_set()) {
-        tally->second->record(pod.name(), pods_.pods().get(pod.key()));
+        tally->second->record(pod.name(), service_pods_.pods().get(pod.key()));
       } else {
         tallies_.erase(tally);
       }
     });
     endpoints_.add_handler([this](const auto& previous, const auto& current) {
       if (is_managed(*previous) || is_managed(*current)) {
-        pods_.enqueue((current ? current : previous)->key());
+        service_pods_.enqueue((current ? current : previous)->key());
       }
     });
   }
@@ -98,7 +98,7 @@ class EndpointsController final : public LoopController {
                                       const Ptr<corev1::Endpoints>& present);
   Task<Result<Outcome>> sync(Ptr<corev1::Service> service);
 
-  ServicePods pods_;
+  ServicePods service_pods_;
   CachedResource<corev1::Endpoints> endpoints_;
   ScanCounter scan_counter_;
   const bool incremental_ = sees_all_changes(context_.env);
@@ -108,7 +108,7 @@ class EndpointsController final : public LoopController {
 Document<corev1::Endpoints> EndpointsController::desired(corev1::Service service,
                                                          AddressTally& tally,
                                                          const Ptr<corev1::Endpoints>& present) {
-  const auto pods = tally.first_pods(pods_.pods());
+  const auto pods = tally.first_pods(service_pods_.pods());
   scan_counter_.examine(pods.size());
   Document next = copy_or_new(present);
   const auto metadata = next.edit().metadata();
@@ -136,7 +136,7 @@ Document<corev1::Endpoints> EndpointsController::desired(corev1::Service service
 
 Task<Result<Outcome>> EndpointsController::reconcile(NamespacedName key) {
   Outcome outcome;
-  const auto service = pods_.services().get(key);
+  const auto service = service_pods_.services().get(key);
   // Custom Endpoints are deleted with their Service too.
   if (const auto present = endpoints_.get(key); present && !service) {
     SKIFF_CO_CHECK(co_await endpoints_.remove(present, &outcome));
@@ -149,26 +149,27 @@ Task<Result<Outcome>> EndpointsController::sync(Ptr<corev1::Service> service) {
   Outcome outcome;
   const NamespacedName key = service->key();
   if (!incremental_ || !tallies_.contains(key)) {
-    tallies_.insert_or_assign(key, std::make_shared<AddressTally>(service, pods_.candidates(key)));
+    tallies_.insert_or_assign(
+        key, std::make_shared<AddressTally>(service, service_pods_.candidates(key)));
   }
   const std::shared_ptr<AddressTally> tally = tallies_.at(key);
   co_await tally->catch_up(&scan_counter_);
   if (!tallies_.contains(key)) co_return outcome;  // the Service has changed, and is queued again
   const auto present = endpoints_.get(key);
-  if (present && !tally->changed() && tally->written == present->resource_version()) {
+  if (present && !tally->changed() && tally->written_version == present->resource_version()) {
     co_return outcome;
   }
-  tally->written.clear();
+  tally->written_version.clear();
   Document next = desired(*service, *tally, present);
   if (*next == *present) {
-    tally->written = present->resource_version();
+    tally->written_version = present->resource_version();
     co_return outcome;
   }
   auto write = present ? endpoints_.update(std::move(next), &outcome)
                        : endpoints_.create(std::move(next), &outcome);
   const auto written = co_await std::move(write);
   if (written) {
-    tally->written = (*written)->resource_version();
+    tally->written_version = (*written)->resource_version();
   } else if (!namespace_terminating(written.error())) {
     co_return written.error();
   }

@@ -54,12 +54,12 @@ class IpAddressController final : public LoopController {
     if (writes.empty()) co_return outcome;
     std::vector<Write::Type> types;
     for (const Write& w : writes) types.push_back(w.type);
-    const auto done = co_await context_.client->batch(std::move(writes));
-    for (std::size_t i = 0; i < done.size(); ++i) {
+    const auto results = co_await context_.client->batch(std::move(writes));
+    for (std::size_t i = 0; i < results.size(); ++i) {
       const bool create = types[i] == Write::Type::create;
-      if (done[i] && create) outcome.wrote(addresses_.untyped(), **done[i]);
-      const bool settled = done[i] || (!create && done[i].error().code == Code::not_found);
-      if (!settled) outcome.retry = done[i].error();
+      if (results[i] && create) outcome.wrote(addresses_.untyped(), **results[i]);
+      const bool settled = results[i] || (!create && results[i].error().code == Code::not_found);
+      if (!settled) outcome.retry = results[i].error();
     }
     co_return outcome;
   }

@@ -121,7 +121,7 @@ class LoadBalancerController final : public LoopController {
     return out;
   }
 
-  // Describes a port of this Service that is taken, or "" if all are free.
+  // Describes a port of this Service that an older Service has, or returns "".
   std::string port_conflict(corev1::Service service) const {
     for (const std::string& port : balancer_ports(service)) {
       for (const auto& other : services_.by_index(kByPort, port)) {

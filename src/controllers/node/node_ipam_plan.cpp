@@ -89,8 +89,8 @@ std::vector<std::uint32_t> CidrAllocator::overlapping(const Cidr& range) const {
   std::vector<std::uint32_t> out;
   if (!range.overlaps(cluster_)) return out;
   const std::uint32_t begin = number_at(std::max(range.first, cluster_.first));
-  const std::uint32_t end = number_at(std::min(range.last(), cluster_.last()));
-  for (std::uint32_t n = begin; n <= end; ++n) out.push_back(n);
+  const std::uint32_t last = number_at(std::min(range.last(), cluster_.last()));
+  for (std::uint32_t n = begin; n <= last; ++n) out.push_back(n);
   return out;
 }
 
@@ -135,7 +135,7 @@ CidrPlan CidrAllocator::assign_cidrs(std::span<const NodeWithPodIps> nodes, std:
     take(number, node);
     plan.assignments.emplace_back(node, at(number));
   };
-  std::vector<Ptr<corev1::Node>> without_pods;
+  std::vector<Ptr<corev1::Node>> without_held_range;
   for (const NodeWithPodIps& n : nodes) {
     std::optional<std::uint32_t> held;
     for (const std::string& ip : n.pod_ips) {
@@ -145,10 +145,10 @@ CidrPlan CidrAllocator::assign_cidrs(std::span<const NodeWithPodIps> nodes, std:
     if (held) {
       allocate_one(n.node, *held);
     } else {
-      without_pods.push_back(n.node);
+      without_held_range.push_back(n.node);
     }
   }
-  for (const Ptr<corev1::Node>& node : without_pods) {
+  for (const Ptr<corev1::Node>& node : without_held_range) {
     std::uint32_t tried = owners_.size() == count() ? count() : 0;
     const auto taken = [&](std::uint32_t number) {
       return !is_free(number) || has_orphaned_pods(number);

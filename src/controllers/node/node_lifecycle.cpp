@@ -45,8 +45,8 @@ class NodeLifecycleController final : public LoopController {
  private:
   struct Health {
     TimePoint last_heartbeat{};
-    TimePoint extended{};      // the value that allow_for_stall() last gave `last_heartbeat`
-    bool pods_marked = false;  // since the node was last ready
+    TimePoint extended{};  // the value that allow_for_stall() last gave `last_heartbeat`
+    bool pods_marked_not_ready = false;  // since the node was last ready
     // The state currently counted in zones_.
     std::string zone;
     bool ready = false;
@@ -66,7 +66,7 @@ class NodeLifecycleController final : public LoopController {
   void allow_for_stall(Health& health) const;
   std::optional<Duration> time_left(corev1::Node node, const Health& health) const;
   std::optional<Duration> acquire_eviction_permit(const std::string& node);
-  void cancel_eviction(const std::string& node);
+  void leave_eviction_queue(const std::string& node);
   void wake_first(const Zone& zone);
   Task<Result<Ptr<corev1::Node>>> mark_unknown(Ptr<corev1::Node> node, Outcome* outcome);
   Task<Result<void>> mark_pods_not_ready(Ptr<corev1::Node> node);
@@ -96,7 +96,7 @@ void NodeLifecycleController::watch(WorkQueue& queue) {
 void NodeLifecycleController::node_changed(const Ptr<corev1::Node>& previous,
                                            const Ptr<corev1::Node>& current) {
   if (!current) {
-    cancel_eviction(previous->name());
+    leave_eviction_queue(previous->name());
     if (const auto gone = health_.find(previous->name()); gone != health_.end()) {
       update_zone_counts(gone->second, nullptr);
       health_.erase(gone);
@@ -155,7 +155,7 @@ void NodeLifecycleController::wake_first(const Zone& zone) {
   if (!zone.waiting.empty()) queue_->add({"", *zone.waiting.begin()});
 }
 
-void NodeLifecycleController::cancel_eviction(const std::string& node) {
+void NodeLifecycleController::leave_eviction_queue(const std::string& node) {
   const auto health = health_.find(node);
   if (health == health_.end()) return;
   Zone& zone = zones_[health->second.zone];
@@ -199,14 +199,14 @@ Task<Result<Outcome>> NodeLifecycleController::reconcile(NamespacedName key) {
   const std::string ready = node_readiness(*node);
   const bool up = ready == "True" || ready.empty();
   // The node may have been removed while its status was written.
-  const auto remaining = health_.find(key.name);
-  if (remaining == health_.end()) co_return outcome;
+  const auto latest_health = health_.find(key.name);
+  if (latest_health == health_.end()) co_return outcome;
   if (up) {
-    remaining->second.pods_marked = false;
-  } else if (!remaining->second.pods_marked) {
+    latest_health->second.pods_marked_not_ready = false;
+  } else if (!latest_health->second.pods_marked_not_ready) {
     SKIFF_CO_CHECK(co_await mark_pods_not_ready(node));
     if (const auto again = health_.find(key.name); again != health_.end()) {
-      again->second.pods_marked = true;
+      again->second.pods_marked_not_ready = true;
     }
   }
   bool evict = false;
@@ -216,7 +216,7 @@ Task<Result<Outcome>> NodeLifecycleController::reconcile(NamespacedName key) {
     if (delay && !evict)
       outcome.requeue_after = std::min(outcome.requeue_after.value_or(*delay), *delay);
   } else {
-    cancel_eviction(key.name);
+    leave_eviction_queue(key.name);
   }
   Document spec = tainted_spec(*node, evict, now());
   if (full_disruption()) remove_eviction_taints(spec);

@@ -59,18 +59,18 @@ class AttachDetachController final : public LoopController {
                            previous->spec().node_name() != current->spec().node_name();
       if (!node.empty() && changed && !pvc_keys(pod).empty()) queue.add({"", node});
     });
-    const auto add_users = [this, &queue](const NamespacedName& claim) {
+    const auto enqueue_nodes_using = [this, &queue](const NamespacedName& claim) {
       for (const auto& pod : pods_.by_index(kAttachPodsByClaim, claim.to_string())) {
         const std::string& node = pod->spec().node_name();
         if (!node.empty()) queue.add({"", node});
       }
     };
-    claims_.add_handler([add_users](const auto&, const auto& current) {
-      if (current) add_users(current->key());
+    claims_.add_handler([enqueue_nodes_using](const auto&, const auto& current) {
+      if (current) enqueue_nodes_using(current->key());
     });
     // The PV may reach the cache after its claim and the claim's pods.
-    volumes_.add_handler([add_users](const auto&, const auto& current) {
-      if (current) add_users(claim_key(*current));
+    volumes_.add_handler([enqueue_nodes_using](const auto&, const auto& current) {
+      if (current) enqueue_nodes_using(claim_key(*current));
     });
     nodes_.add_handler([&queue](const auto& previous, const auto& current) {
       const bool same =

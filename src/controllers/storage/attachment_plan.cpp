@@ -11,8 +11,8 @@ namespace {
 // Attachments that other clients have created are left alone.
 bool is_managed_name(std::string_view name) {
   constexpr std::string_view kPrefix = "csi-";
-  constexpr std::size_t kDigest = 64;
-  return name.starts_with(kPrefix) && name.size() == kPrefix.size() + kDigest &&
+  constexpr std::size_t kDigestLength = 64;
+  return name.starts_with(kPrefix) && name.size() == kPrefix.size() + kDigestLength &&
          name.find_first_not_of("0123456789abcdef", kPrefix.size()) == std::string_view::npos;
 }
 

@@ -14,7 +14,5 @@ std::vector<std::string> pvc_names(corev1::Pod pod);
 std::vector<std::string> pvc_keys(corev1::Pod pod);
 
 std::unique_ptr<Controller> make_ephemeral_volume(Context context, const Options& options);
-std::unique_ptr<Controller> make_attributes_class_protection(Context context,
-                                                             const Options& options);
 
 }  // namespace skiff::controllers

@@ -133,7 +133,7 @@ class PvProtection final : public ProtectionController<Pv> {
 };
 
 // The classes that a PVC requests, has, or is being changed to.
-std::vector<std::string> attribute_classes_of(Pvc claim) {
+std::vector<std::string> attributes_classes_of(Pvc claim) {
   std::set<std::string> names{
       claim.spec().volume_attributes_class_name(),
       claim.status().current_volume_attributes_class_name(),
@@ -142,7 +142,7 @@ std::vector<std::string> attribute_classes_of(Pvc claim) {
   return {names.begin(), names.end()};
 }
 
-std::vector<std::string> attribute_classes_of(Pv volume) {
+std::vector<std::string> attributes_classes_of(Pv volume) {
   const std::string& name = volume.spec().volume_attributes_class_name();
   if (name.empty()) return {};
   return {name};
@@ -155,7 +155,7 @@ class AttributesClassProtection final
       : ProtectionController(context, "kubernetes.io/vac-protection"),
         claims_(resource<Pvc>()),
         volumes_(resource<Pv>()) {
-    const auto keys = [](auto object) { return attribute_classes_of(object); };
+    const auto keys = [](auto object) { return attributes_classes_of(object); };
     claims_.add_index(kByAttributesClass, keys);
     volumes_.add_index(kByAttributesClass, keys);
   }
@@ -165,7 +165,7 @@ class AttributesClassProtection final
   void watch(WorkQueue& queue) override {
     ProtectionController::watch(queue);
     const auto enqueue = [&queue](const auto& previous, const auto&) {
-      for (std::string& name : attribute_classes_of(*previous)) queue.add({"", std::move(name)});
+      for (std::string& name : attributes_classes_of(*previous)) queue.add({"", std::move(name)});
     };
     claims_.add_handler(enqueue);
     volumes_.add_handler(enqueue);
