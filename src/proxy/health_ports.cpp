@@ -14,16 +14,17 @@ class HealthPorts::Port final : public http::Handler {
   Result<void> listen() { return server_.listen(); }
   Task<void> stop() { return server_.stop(Duration(0)); }
   std::uint16_t port() const { return port_; }
-  void set_endpoints(std::size_t n) { endpoints_ = n; }
+  void set_endpoints(std::size_t n) { local_endpoints_ = n; }
 
   Task<void> handle(http::Request, http::Exchange& exchange) override {
     api::Value body = api::Value::object(
         {{"service", api::Value::object({{"namespace", service_.ns}, {"name", service_.name}})},
-         {"localEndpoints", endpoints_},
+         {"localEndpoints", local_endpoints_},
          {"serviceProxyHealthy", true}});
-    http::Response response = http::Response::text(endpoints_ > 0 ? 200 : 503, api::to_json(body));
+    http::Response response =
+        http::Response::text(local_endpoints_ > 0 ? 200 : 503, api::to_json(body));
     response.headers.set("Content-Type", "application/json");
-    response.headers.set("X-Load-Balancing-Endpoint-Weight", std::to_string(endpoints_));
+    response.headers.set("X-Load-Balancing-Endpoint-Weight", std::to_string(local_endpoints_));
     exchange.respond(std::move(response));
     co_return;
   }
@@ -39,7 +40,7 @@ class HealthPorts::Port final : public http::Handler {
 
   std::uint16_t port_;
   api::NamespacedName service_;
-  std::size_t endpoints_ = 0;
+  std::size_t local_endpoints_ = 0;
   http::Server server_;
 };
 

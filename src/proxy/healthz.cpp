@@ -48,16 +48,16 @@ Task<void> Healthz::handle(http::Request request, http::Exchange& exchange) {
     exchange.respond(http::Response::text(200, mode_));
     co_return;
   }
-  const bool live = request.path == "/livez";
-  if (!live && request.path != "/healthz") {
+  const bool is_livez = request.path == "/livez";
+  if (!is_livez && request.path != "/healthz") {
     exchange.respond(http::Response::text(404, "404 page not found\n"));
     co_return;
   }
-  const bool ok = healthy_ && (live || eligible_);
+  const bool ok = healthy_ && (is_livez || eligible_);
   api::Value body = api::Value::object({{"lastUpdated", format_time(last_updated_)},
                                         {"currentTime", format_time(env_.clock->wall())},
                                         {"healthy", ok}});
-  if (!live) body.set("nodeEligible", eligible_);
+  if (!is_livez) body.set("nodeEligible", eligible_);
   http::Response response = http::Response::text(ok ? 200 : 503, api::to_json(body));
   response.headers.set("Content-Type", "application/json");
   exchange.respond(std::move(response));

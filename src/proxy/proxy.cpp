@@ -35,7 +35,7 @@ namespace {
 
 constexpr const char* kZoneLabel = "topology.kubernetes.io/zone";
 constexpr const char* kServiceLabel = "kubernetes.io/service-name";
-constexpr const char* kIndex = "service-name";  // shared with the DNS server
+constexpr const char* kSlicesByService = "service-name";  // shared with the DNS server
 constexpr Duration kInitialRetry = 1s, kMaxRetry = 1min;
 constexpr Duration kSysctlPeriod = 5s, kLinkEventDelay = 1s;
 
@@ -130,36 +130,36 @@ struct Proxy::State {
   std::shared_ptr<Kernel> kernel = std::make_shared<Kernel>();
   std::unique_ptr<UserspaceProxy> userspace_proxy;  // used instead of nftables
   std::optional<TypedInformer<Node>> nodes;         // all nodes, for the userspace proxy
-  std::set<NamespacedName> dirty, dirty_pods;
+  std::set<NamespacedName> dirty_services, dirty_pods;
   std::optional<std::string> zone;  // kept here because a worker thread may be using the tables
   LocalNode local_node;             // likewise
   bool first_sync = true;
-  std::size_t large_endpoints = 0;  // of the large Services in the last sync
+  std::size_t large_service_endpoints = 0;  // of the large Services in the last sync
   bool rebuild = true;
   bool working = true;
   Signal changed, idle;
   Statistics statistics;
   std::string failure;
-  metrics::Histogram* seconds = nullptr;
+  metrics::Histogram* sync_duration = nullptr;
   metrics::Counter* failures = nullptr;
 
   void mark_dirty(const NamespacedName& service) {
     if (service.name.empty()) return;
-    dirty.insert(service);
+    dirty_services.insert(service);
     changed.notify_all();
   }
 
   void set_local_node(LocalNode now) {
     if (now == local_node) return;
     local_node = std::move(now);
-    for (const Ptr<Service>& service : services.all()) dirty.insert(service->key());
+    for (const Ptr<Service>& service : services.all()) dirty_services.insert(service->key());
     for (const Ptr<Pod>& pod : pods.all()) dirty_pods.insert(pod->key());
     changed.notify_all();
   }
 
   void record_sync_duration(TimePoint started) const {
-    if (seconds == nullptr) return;
-    seconds->observe(std::chrono::duration<double>(env.clock->now() - started).count());
+    if (sync_duration == nullptr) return;
+    sync_duration->observe(std::chrono::duration<double>(env.clock->now() - started).count());
   }
 
   void update_pods() {
@@ -175,7 +175,7 @@ struct Proxy::State {
   }
 
   void add_handlers(metrics::Registry* registry) {
-    slices.add_index(kIndex, [](EndpointSlice slice) {
+    slices.add_index(kSlicesByService, [](EndpointSlice slice) {
       return std::vector<std::string>{service_of(slice).to_string()};
     });
     services.add_handler([this](const Ptr<Service>& before, const Ptr<Service>& now) {
@@ -200,10 +200,10 @@ struct Proxy::State {
     });
     if (nodes) watch_nodes();
     if (registry == nullptr) return;
-    seconds = &registry->histogram("kubeproxy_sync_proxy_rules_duration_seconds",
-                                   "SyncProxyRules latency in seconds",
-                                   {0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256,
-                                    0.512, 1.024, 2.048, 4.096, 8.192, 16.384});
+    sync_duration = &registry->histogram("kubeproxy_sync_proxy_rules_duration_seconds",
+                                         "SyncProxyRules latency in seconds",
+                                         {0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128,
+                                          0.256, 0.512, 1.024, 2.048, 4.096, 8.192, 16.384});
     failures = &registry->counter("kubeproxy_sync_proxy_rules_nftables_sync_failures_total",
                                   "Cumulative proxy nftables sync failures");
   }
@@ -305,12 +305,12 @@ Task<void> Proxy::State::update_services() {
     if (zone) t.set_zone(*zone);
     t.set_local_node(local_node);
   }
-  large_endpoints = 0;
+  large_service_endpoints = 0;
   YieldCounter updated_endpoints(kLargeService);
-  const std::set<NamespacedName> keys = std::exchange(dirty, {});
+  const std::set<NamespacedName> keys = std::exchange(dirty_services, {});
   for (const NamespacedName& key : keys) {
     const std::size_t endpoints = co_await update_service(&key);
-    if (endpoints > kLargeService) large_endpoints += endpoints;
+    if (endpoints > kLargeService) large_service_endpoints += endpoints;
     if (updated_endpoints.add(endpoints)) co_await yield();
   }
   first_sync = false;
@@ -321,7 +321,8 @@ Task<void> Proxy::State::update_services() {
 // which can then be quarantined.
 Task<std::size_t> Proxy::State::update_service(const NamespacedName* key) {
   const Ptr<Service> service = services.get(*key);
-  const std::vector<Ptr<EndpointSlice>> service_slices = slices.by_index(kIndex, key->to_string());
+  const std::vector<Ptr<EndpointSlice>> service_slices =
+      slices.by_index(kSlicesByService, key->to_string());
   // Objects are parsed on first use, which must happen on the loop.
   std::vector<EndpointSlice> views;
   std::size_t endpoints = 0;
@@ -389,7 +390,7 @@ Task<bool> Proxy::State::write_without_largest(Table* table) {
     const bool written = co_await write(table, true);
     if (written) co_return true;
   }
-  dirty.merge(removed);  // they were not the cause
+  dirty_services.merge(removed);  // they were not the cause
   co_return false;
 }
 
@@ -453,7 +454,7 @@ Task<bool> Proxy::State::apply(nft::Batch batch, bool full_sync, bool v6) {
   auto work = [kernel = kernel, batch = std::move(batch), full_sync, localnet, entries]() mutable {
     auto done = kernel->apply(std::move(batch));
     if (done && full_sync) apply_sysctls(localnet, true);
-    if (done && full_sync) size_conntrack(entries);
+    if (done && full_sync) configure_conntrack(entries);
     // The rule that guards 127.0.0.0/8 may be missing until a rebuild succeeds.
     if (!done && localnet) (void)sys::restore_host_sysctl(sys::kRouteLocalnet);
     return done;
@@ -516,11 +517,11 @@ Task<void> Proxy::State::sync_loop() {
     auto work = [kernel = kernel, name = options.table] { kernel->remove_table(name); };
     co_await env.blocking->run(std::move(work));
   }
-  for (const Ptr<Service>& service : services.all()) dirty.insert(service->key());
+  for (const Ptr<Service>& service : services.all()) dirty_services.insert(service->key());
   Backoff backoff(kInitialRetry, kMaxRetry);
   bool first_failure = true;
   for (;;) {
-    if (dirty.empty() && dirty_pods.empty() && !rebuild && !due_check) {
+    if (dirty_services.empty() && dirty_pods.empty() && !rebuild && !due_check) {
       working = false;
       idle.notify_all();
       co_await changed.wait();
@@ -531,7 +532,8 @@ Task<void> Proxy::State::sync_loop() {
     if (co_await sync()) {
       backoff.reset();
       first_failure = true;
-      if (large_endpoints > 0) co_await env.clock->sleep_for(sync_pause(large_endpoints));
+      if (large_service_endpoints > 0)
+        co_await env.clock->sleep_for(sync_pause(large_service_endpoints));
       continue;
     }
     // A rejected change means that the table was modified externally (flushed), so rebuild
@@ -569,7 +571,7 @@ void Proxy::set_apiserver_aliases(std::map<IpAddress, IpAddress> aliases) {
 
 Task<void> Proxy::wait_idle() {
   co_await yield();
-  while (state_->working || !state_->dirty.empty() || !state_->dirty_pods.empty())
+  while (state_->working || !state_->dirty_services.empty() || !state_->dirty_pods.empty())
     co_await state_->idle.wait();
 }
 

@@ -56,7 +56,7 @@ std::vector<sys::Sysctl> conntrack_sysctls(const ConntrackLimits& current, std::
   return out;
 }
 
-void size_conntrack(std::int64_t entries) {
+void configure_conntrack(std::int64_t entries) {
   if (entries == 0) return;
   // A user namespace may not be allowed to set it.
   const sys::Sysctl timeout{"net/netfilter/nf_conntrack_tcp_timeout_established", "86400"};

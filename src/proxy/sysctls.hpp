@@ -25,6 +25,6 @@ struct ConntrackLimits {
 std::vector<sys::Sysctl> conntrack_sysctls(const ConntrackLimits& current, std::int64_t entries);
 // Sets them, and kube-proxy's timeout for idle TCP connections, unless `entries` is 0. Logs
 // failures.
-void size_conntrack(std::int64_t entries);
+void configure_conntrack(std::int64_t entries);
 
 }  // namespace skiff::proxy

@@ -57,18 +57,18 @@ void Table::record_udp(Port& port) {
   std::ranges::set_difference(before.frontends, now.frontends,
                               std::inserter(removed.frontends, removed.frontends.end()));
   if (before.node_port != now.node_port) removed.node_port = before.node_port;
-  if (removed != UdpFrontends()) udp_.push_back(std::move(removed));
+  if (removed != UdpFrontends()) udp_changes_.push_back(std::move(removed));
   const bool lost = !std::ranges::includes(now.live, before.live);
   // Clients that sent before a frontend had endpoints have untranslated flows.
   const bool opened =
       !now.live.empty() && (before.live.empty() || before.frontends != now.frontends ||
                             before.node_port != now.node_port);
-  if (lost || opened) udp_.push_back(std::move(now));
+  if (lost || opened) udp_changes_.push_back(std::move(now));
 }
 
 Changes Table::take_everything() {
   for (const auto& [id, port] : ports_) {
-    if (!port.udp.live.empty()) udp_.push_back(port.udp);
+    if (!port.udp.live.empty()) udp_changes_.push_back(port.udp);
   }
   for (const auto& [key, ports] : pods_) {
     for (const PodPort& port : ports) record_udp(port, true);
@@ -147,7 +147,7 @@ void Table::record_udp(const PodPort& port, bool live) {
   } else {
     frontends.node_port = port.spec.port;
   }
-  udp_.push_back(std::move(frontends));
+  udp_changes_.push_back(std::move(frontends));
 }
 
 void Table::update_pod(const api::NamespacedName& key, corev1::Pod pod) {

@@ -45,7 +45,7 @@ class Table {
   // Also marks all UDP ports as changed, because flows may have begun while the table was missing.
   Changes take_everything();
   // UDP ports whose frontends or endpoints changed since the last call.
-  std::vector<UdpFrontends> take_udp_changes() { return std::exchange(udp_, {}); }
+  std::vector<UdpFrontends> take_udp_changes() { return std::exchange(udp_changes_, {}); }
   // The Service default/kubernetes as of the last time that it had endpoints in this family.
   const std::optional<ApiServerPort>& apiserver() const noexcept { return apiserver_; }
 
@@ -86,7 +86,7 @@ class Table {
   std::map<api::NamespacedName, std::vector<PodPort>> pods_;          // pods with hostPorts
   std::map<api::NamespacedName, std::size_t> large_services_;         // estimated elements
   HealthMap health_;
-  std::vector<UdpFrontends> udp_;
+  std::vector<UdpFrontends> udp_changes_;
   std::optional<ApiServerPort> apiserver_;
   std::uint32_t next_pool_ = 1;
   std::size_t endpoints_ = 0;

@@ -29,7 +29,7 @@ netlink::Bytes syn_ack(const netlink::FlowTuple& tuple) {
   netlink::Bytes out = tuple.source.v6
                            ? netlink::Bytes{0x60, 0, 0, 0, 0, kTcpHeaderSize, kTcp, kHops}
                            : netlink::Bytes{0x45, 0, 0, 0, 0, 0, 0, 0, kHops, kTcp, 0, 0};
-  const std::size_t addresses = out.size();
+  const std::size_t addresses_offset = out.size();
   for (const IpAddress* address : {&tuple.destination, &tuple.source}) {
     for (const std::uint8_t byte : address->view()) out.push_back(byte);
   }
@@ -41,7 +41,7 @@ netlink::Bytes syn_ack(const netlink::FlowTuple& tuple) {
   append_be16(out, 0);  // window
   // RFC 9293 section 3.1: the pseudo-header consists of the addresses, protocol and length.
   std::uint32_t sum = kTcp + kTcpHeaderSize;
-  for (std::size_t i = addresses; i < out.size(); i += 2) sum += out[i] * 256U + out[i + 1];
+  for (std::size_t i = addresses_offset; i < out.size(); i += 2) sum += out[i] * 256U + out[i + 1];
   while (sum > 0xffff) sum = (sum & 0xffffU) + (sum >> 16U);
   append_be16(out, static_cast<std::uint16_t>(~sum));
   append_be16(out, 0);  // urgent pointer

@@ -73,7 +73,7 @@ Rule& match_masquerade_flag(Rule& rule, const IpHeader& ip, FrontendKind fronten
       .compare_u32(Compare::neq, kFlags, 0);
 }
 
-// The comments explain the placeholders that nft(8) prints; see look_up_frontend().
+// The rules' comments explain the placeholders that nft(8) prints; see look_up_frontend().
 //
 // externalTrafficPolicy Local applies only to external clients: pods and the node itself reach
 // every endpoint, as through the cluster IP. A local pool of size 0 has no endpoint on this node.

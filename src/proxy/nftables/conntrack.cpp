@@ -30,8 +30,8 @@ Result<std::size_t> delete_stale(netlink::Conntrack& conntrack, bool v6,
                                      found.push_back(flow);
                                  }));
   for (const auto& flow : found) {
-    auto gone = conntrack.remove(flow);
-    if (!gone && gone.error().code != Code::not_found) return gone.error();
+    auto removed = conntrack.remove(flow);
+    if (!removed && removed.error().code != Code::not_found) return removed.error();
   }
   return found.size();
 }

@@ -140,7 +140,7 @@ class ItemsWriter {
 
 // Adds the node port, external IPs and load balancer IPs.
 void add_external(ItemsWriter& w, const ServicePort& port, const Backends& backends,
-                  const Pool& cluster, const Pool& local, const std::string& reject_set) {
+                  const Pool& cluster, const Pool& local, const std::string& no_endpoints_set) {
   const std::uint32_t flags = port.external_local ? kMasqueradeNode : kMasqueradeAll;
   const bool served = !backends.external(port).empty();
   std::vector<Target> frontends;
@@ -150,14 +150,14 @@ void add_external(ItemsWriter& w, const ServicePort& port, const Backends& backe
     for (const IpAddress& a : *port.node_port_ips) frontends.push_back({a, port.node_port});
   }
   for (const Target& f : frontends) {
-    if (!served) w.add_to_set(w.slot(reject_set, f));
+    if (!served) w.add_to_set(w.slot(no_endpoints_set, f));
     if (!backends.has_endpoints) continue;
     w.map_to_pool(FrontendKind::service_ips, w.slot("service-ips", f), cluster, flags);
     if (port.external_local)
       w.map_to_pool(FrontendKind::local_ips, w.slot("local-ips", f), local, 0);
   }
   if (port.node_port != 0 && !port.node_port_ips) {
-    if (!served) w.add_to_set(w.node_port_slot(reject_set + "-node-ports"));
+    if (!served) w.add_to_set(w.node_port_slot(no_endpoints_set + "-node-ports"));
     if (backends.has_endpoints) {
       w.map_to_pool(FrontendKind::node_ports, w.node_port_slot("node-ports"), cluster, flags);
     }
@@ -186,9 +186,9 @@ Items items_of(const ServicePort& port, const Backends& backends, const Pool& cl
 
   // Reject if there are no endpoints at all. Drop if the traffic policy excludes all of them, so
   // that clients retry and an external load balancer picks another node.
-  const std::string reject_set = backends.has_endpoints ? "dropped" : "refused";
+  const std::string no_endpoints_set = backends.has_endpoints ? "dropped" : "refused";
   if (backends.internal(port).empty()) {
-    w.add_to_set(w.slot(reject_set, port.cluster_ip));
+    w.add_to_set(w.slot(no_endpoints_set, port.cluster_ip));
   } else {
     w.map_to_pool(FrontendKind::service_ips, w.slot("service-ips", port.cluster_ip),
                   port.internal_local ? local : cluster, 0);
@@ -196,7 +196,8 @@ Items items_of(const ServicePort& port, const Backends& backends, const Pool& cl
   for (const auto& t : on_this_node) {
     w.add_hairpin(t.address);
   }
-  if (port.externally_accessible()) add_external(w, port, backends, cluster, local, reject_set);
+  if (port.externally_accessible())
+    add_external(w, port, backends, cluster, local, no_endpoints_set);
   return w.take();
 }
 

@@ -48,9 +48,9 @@ Result<int> open_frontend(const FrontendKey& key, const std::vector<sock_filter>
   const int kind = (tcp ? SOCK_STREAM : SOCK_DGRAM) | SOCK_CLOEXEC | SOCK_NONBLOCK;
   const int fd = ::socket(key.v6 ? AF_INET6 : AF_INET, kind, 0);
   if (fd < 0) return errno_error(errno, "failed to open a socket");
-  IpAddress all;
-  all.v6 = key.v6;
-  const SocketAddress where = socket_address({key.address.value_or(all), key.port});
+  IpAddress wildcard;
+  wildcard.v6 = key.v6;
+  const SocketAddress where = socket_address({key.address.value_or(wildcard), key.port});
   Result<void> done = prepare(fd, key);
   if (done) done = set_filter(fd, filter);
   if (done && ::bind(fd, where.data(), static_cast<socklen_t>(where.size())) != 0) {

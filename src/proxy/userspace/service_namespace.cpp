@@ -55,14 +55,14 @@ netlink::Ranges ServiceNamespace::node() {
 }
 
 Result<std::unique_ptr<ServiceNamespace>> ServiceNamespace::make(bool v4, bool v6) {
-  int fd = -1, number = 0;
+  int fd = -1, error_number = 0;
   std::thread([&] {
     if (::unshare(CLONE_NEWNET) == 0) {
       fd = ::open("/proc/thread-self/ns/net", O_RDONLY | O_CLOEXEC);
     }
-    if (fd < 0) number = errno;
+    if (fd < 0) error_number = errno;
   }).join();
-  if (fd < 0) return errno_error(number, "failed to create a network namespace for services");
+  if (fd < 0) return errno_error(error_number, "failed to create a network namespace for services");
   std::unique_ptr<ServiceNamespace> netns(new ServiceNamespace(fd, v4, v6));
   SKIFF_CHECK(netns->reconnect());
   return netns;

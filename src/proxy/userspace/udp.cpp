@@ -13,7 +13,7 @@ namespace {
 
 // Matches the kernel's conntrack timeouts.
 constexpr Duration kUnrepliedTimeout = 30s, kRepliedTimeout = 2min;
-constexpr Duration kSweep = 5s;
+constexpr Duration kSweepPeriod = 5s;
 constexpr std::size_t kMaxFlows = 16'384;
 constexpr int kDatagramsPerWakeup = 64;
 constexpr std::size_t kPacketBytes = 65'536;
@@ -102,7 +102,7 @@ struct UdpProxy::Flow {
   Target target;
   std::shared_ptr<Descriptor> frontend;
   Shares::Lease lease;
-  TimePoint used;
+  TimePoint last_used;
   bool responded = false;
 };
 
@@ -157,7 +157,7 @@ Task<void> UdpProxy::serve(std::shared_ptr<Descriptor> frontend, Choose choose) 
       if (!datagram.receive(frontend->native_handle(), &client, &destination)) break;
       const auto flow = flow_for(frontend, client, destination, choose);
       if (!flow) continue;
-      flow->used = env_.clock->now();
+      flow->last_used = env_.clock->now();
       flow->lease.touch();
       (void)::send(flow->socket.native_handle(), packet_.data(), datagram.size(),
                    MSG_DONTWAIT | MSG_NOSIGNAL);
@@ -176,7 +176,7 @@ Task<void> UdpProxy::relay_replies(Key key, std::shared_ptr<Flow> flow) {
         ::recv(flow->socket.native_handle(), packet_.data(), packet_.size(), MSG_DONTWAIT);
     if (n < 0 && errno == EAGAIN) continue;
     if (n < 0) break;  // no listener: the next datagram picks another endpoint
-    flow->used = env_.clock->now();
+    flow->last_used = env_.clock->now();
     flow->lease.touch();
     flow->responded = true;
     Datagram datagram(packet_.data(), static_cast<std::size_t>(n));
@@ -202,8 +202,8 @@ void UdpProxy::close_stale_flows(const Descriptor* frontend, const std::set<Targ
 void UdpProxy::expire_idle() {
   const TimePoint now = env_.clock->now();
   std::erase_if(flows_, [&](const auto& entry) {
-    const bool gone =
-        now - entry.second->used > (entry.second->responded ? kRepliedTimeout : kUnrepliedTimeout);
+    const bool gone = now - entry.second->last_used >
+                      (entry.second->responded ? kRepliedTimeout : kUnrepliedTimeout);
     if (gone) entry.second->socket.close();
     return gone;
   });
@@ -211,7 +211,7 @@ void UdpProxy::expire_idle() {
 
 Task<void> UdpProxy::sweep() {
   while (!flows_.empty()) {
-    co_await env_.clock->sleep_for(kSweep);
+    co_await env_.clock->sleep_for(kSweepPeriod);
     expire_idle();
   }
   sweeping_ = false;

@@ -115,7 +115,7 @@ struct UserspaceProxy::State {
   std::map<Target, TaskGroup> relays_by_endpoint;  // the relays of frontends with `closes_removed`
   std::map<FrontendKey, std::string> error_messages;
   std::string failure;
-  bool running = false;  // packets pass between the node and the services' namespace
+  bool link_ready = false;  // packets pass between the node and the services' namespace
 
   bool is_local_source(const IpAddress& client) const {
     return client.loopback() || own.contains(client) || local_sources.cluster.contains(client) ||
@@ -147,9 +147,9 @@ void UserspaceProxy::State::close(const FrontendKey& key) {
 
 void UserspaceProxy::State::change(const FrontendKey& key, Listener& listener, Frontend frontend) {
   if (listener.rules == frontend) return;
-  const Result<void> limited = set_filter(listener.socket->native_handle(),
-                                          frontend_filter(frontend, key.v6, local_sources));
-  if (!limited) return report_error(key, limited.error().message);
+  const Result<void> filtered = set_filter(listener.socket->native_handle(),
+                                           frontend_filter(frontend, key.v6, local_sources));
+  if (!filtered) return report_error(key, filtered.error().message);
   if (key.protocol == Protocol::udp) {
     std::set<Target> live(frontend.inside.targets.begin(), frontend.inside.targets.end());
     live.insert(frontend.outside.targets.begin(), frontend.outside.targets.end());
@@ -264,16 +264,16 @@ Task<void> UserspaceProxy::State::sync_service_addresses(std::set<IpAddress> add
   auto link_running = [kernel_state = kernel_state] {
     return kernel_state->netns && kernel_state->netns->link_running();
   };
-  for (Duration waited{}; assigned && !running && waited < kLinkTimeout; waited += kLinkDelay) {
-    running = co_await env.blocking->run(link_running);
-    if (!running) co_await env.clock->sleep_for(kLinkDelay);
+  for (Duration waited{}; assigned && !link_ready && waited < kLinkTimeout; waited += kLinkDelay) {
+    link_ready = co_await env.blocking->run(link_running);
+    if (!link_ready) co_await env.clock->sleep_for(kLinkDelay);
   }
-  const std::string now = assigned ? "" : assigned.error().message;
-  if (!assigned && now != failure) {
+  const std::string error_message = assigned ? "" : assigned.error().message;
+  if (!assigned && error_message != failure) {
     log::error("proxy", "failed to set up Service IPs; only NodePorts work on this node",
                {{"error", assigned.error()}});
   }
-  failure = now;
+  failure = error_message;
 }
 
 UserspaceProxy::UserspaceProxy(Env env, netlink::Ranges cluster)
