@@ -10,12 +10,11 @@ constexpr std::uint32_t kMaxTtl = 300, kMaxNegativeTtl = 30;
 // Larger responses are not cached. A pod can query a nameserver that it controls.
 constexpr std::size_t kMaxRecords = 100, kMaxRecordBytes = 4096;
 
-std::string key_of(const QueryKey& requested) {
-  std::string key = lower(requested.question.name);
-  append_u16(key, requested.question.type);
-  append_u16(key, requested.question.klass);
-  key.push_back(
-      static_cast<char>((requested.dnssec_ok ? 1 : 0) + (requested.checking_disabled ? 2 : 0)));
+std::string key_of(const QueryKey& query) {
+  std::string key = lower(query.question.name);
+  append_u16(key, query.question.type);
+  append_u16(key, query.question.klass);
+  key.push_back(static_cast<char>((query.dnssec_ok ? 1 : 0) + (query.checking_disabled ? 2 : 0)));
   return key;
 }
 
@@ -54,8 +53,8 @@ std::uint32_t cache_ttl(const Message& m) {
 
 }  // namespace
 
-std::optional<Message> Cache::find(const QueryKey& requested, TimePoint now) {
-  const std::string key = key_of(requested);
+std::optional<Message> Cache::find(const QueryKey& query, TimePoint now) {
+  const std::string key = key_of(query);
   const Entry* entry = entries_.find(key);
   if (entry == nullptr) return std::nullopt;
   if (entry->expires <= now) {
@@ -72,9 +71,9 @@ std::optional<Message> Cache::find(const QueryKey& requested, TimePoint now) {
   return response;
 }
 
-void Cache::put(const QueryKey& requested, const Message& response, TimePoint now) {
+void Cache::put(const QueryKey& query, const Message& response, TimePoint now) {
   const std::chrono::seconds ttl(cache_ttl(response));
-  if (ttl.count() > 0) entries_[key_of(requested)] = {response, now, now + ttl};
+  if (ttl.count() > 0) entries_[key_of(query)] = {response, now, now + ttl};
 }
 
 }  // namespace skiff::dns

@@ -22,9 +22,9 @@ class Cache {
   explicit Cache(std::size_t capacity) : entries_(capacity) {}
 
   // Returns the cached response, with TTLs reduced by its age.
-  std::optional<Message> find(const QueryKey& requested, TimePoint now);
+  std::optional<Message> find(const QueryKey& query, TimePoint now);
   // Caches positive and negative responses, and ignores all others.
-  void put(const QueryKey& requested, const Message& response, TimePoint now);
+  void put(const QueryKey& query, const Message& response, TimePoint now);
   std::size_t size() const noexcept { return entries_.size(); }
 
  private:

@@ -80,13 +80,14 @@ nft::Batch PortRedirect::install_batch() const {
     batch.add_rule(rewrite.chain, rewrite_rule(rewrite, address_, IPPROTO_UDP));
     batch.add_rule(rewrite.chain, rewrite_rule(rewrite, address_, IPPROTO_TCP));
   }
-  if (!pod_) return batch;
+  if (!pod_address_) return batch;
   // Before a service proxy, for which the Service's endpoint is its own address.
   batch.add_chain("pod", nft::BaseChain{"nat", nft::Hook::prerouting, nft::kPriorityDstnat - 10});
   for (const std::uint8_t protocol : {IPPROTO_UDP, IPPROTO_TCP}) {
     const nft::Reg r{0};
     nft::Rule rule = match_original_port(queries, address_, protocol);
-    batch.add_rule("pod", rule.load(r, address_bytes(*pod_)).dnat(ip.family, r, std::nullopt));
+    batch.add_rule("pod",
+                   rule.load(r, address_bytes(*pod_address_)).dnat(ip.family, r, std::nullopt));
   }
   return batch;
 }
@@ -99,7 +100,8 @@ Result<void> PortRedirect::delete_stale_flows() const {
   return conntrack.for_each(address_.v6, IPPROTO_UDP, [&](const netlink::Flow& flow) {
     const bool is_query =
         flow.original.destination == address_ && flow.original.destination_port == port_;
-    if (is_query && flow.reply.source != pod_.value_or(address_)) (void)conntrack.remove(flow);
+    if (is_query && flow.reply.source != pod_address_.value_or(address_))
+      (void)conntrack.remove(flow);
   });
 }
 

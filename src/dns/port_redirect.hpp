@@ -23,7 +23,7 @@ class PortRedirect {
   Result<void> install() const;
   Result<void> remove() const;
   // Sets the pod's address, or none, for the calls that follow.
-  void set_pod(const std::optional<netlink::IpAddress>& address) { pod_ = address; }
+  void set_pod(const std::optional<netlink::IpAddress>& address) { pod_address_ = address; }
   // Deletes the conntrack entries of UDP queries that do not go where the rules now send them. A
   // client that keeps its source port would keep its entry forever. Blocks.
   Result<void> delete_stale_flows() const;
@@ -37,7 +37,7 @@ class PortRedirect {
 
   netlink::IpAddress address_;
   std::uint16_t port_;
-  std::optional<netlink::IpAddress> pod_;
+  std::optional<netlink::IpAddress> pod_address_;
 };
 
 }  // namespace skiff::dns

@@ -119,8 +119,8 @@ std::optional<Message> Resolver::resolve_local(const Message& query) {
 Task<Message> Resolver::answer(Message query) {
   Resolution r = begin(query);
   if (r.done) co_return take_reply(r);
-  QueryKey requested = r.next;
-  Result<Message> response = co_await upstream_.exchange(requested);
+  QueryKey key = r.next;
+  Result<Message> response = co_await upstream_.exchange(key);
   if (response) {
     cache_.put(r.next, *response, env_.clock->now());
     finish(r, std::move(*response));

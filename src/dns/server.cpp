@@ -26,7 +26,7 @@ using boost::system::error_code;
 using Descriptor = asio::posix::stream_descriptor;
 
 constexpr std::size_t kBatchSize = 32;
-constexpr std::size_t kMaxQuery = 1280;             // bytes
+constexpr std::size_t kMaxQueryBytes = 1280;
 constexpr std::size_t kMaxForwardedQueries = 1000;  // queries that wait for upstream nameservers
 constexpr std::size_t kMaxStreams = 500;            // TCP connections
 constexpr Duration kIdleTimeout = 10s;              // TCP idle timeout
@@ -75,13 +75,13 @@ Result<int> open_port(const netlink::IpAddress& address, std::uint16_t port, int
   const bool open =
       ::bind(fd, &a.any, a.size()) == 0 && (kind == SOCK_DGRAM || ::listen(fd, 128) == 0);
   if (open) return fd;
-  const int number = errno;
+  const int error_number = errno;
   ::close(fd);
   const std::string where = address.to_string() + " port " + std::to_string(port);
-  if (number == EADDRINUSE) {
+  if (error_number == EADDRINUSE) {
     return Error{Code::conflict, where + " is in use: another DNS server runs on this machine"};
   }
-  return errno_error(number, "failed to listen on " + where);
+  return errno_error(error_number, "failed to listen on " + where);
 }
 
 // Assigns the address to lo. Returns true if it was missing.
@@ -115,7 +115,7 @@ struct QueryBatch {
   }
   std::string_view packet(std::size_t i) const { return {bytes[i].data(), headers[i].msg_len}; }
 
-  std::array<std::array<char, kMaxQuery>, kBatchSize> bytes;
+  std::array<std::array<char, kMaxQueryBytes>, kBatchSize> bytes;
   std::array<SocketAddress, kBatchSize> peers{};
   std::array<iovec, kBatchSize> buffers{};
   std::array<mmsghdr, kBatchSize> headers{};
@@ -188,7 +188,7 @@ struct Server::State {
         upstream(env, options.addresses, options.resolv_conf),
         resolver(env, zone, upstream),
         nodes(informers),
-        upstream_nodes(env.executor, nodes, options.node_name, options.cluster_cidr) {
+        upstream_kubelet_nodes(env.executor, nodes, options.node_name, options.cluster_cidr) {
     resolver.set_hosts([this](const Name& name) { return host_addresses(name); });
     using api::corev1::ConfigMap;
     client::ListOptions by_name;
@@ -207,7 +207,7 @@ struct Server::State {
   Upstream upstream;
   Resolver resolver;
   client::TypedInformer<api::corev1::Node> nodes;
-  UpstreamNodes upstream_nodes;
+  UpstreamKubeletNodes upstream_kubelet_nodes;
   // Forwarded queries keep their port open, because the DNS pod can go away before they finish.
   struct Port : std::enable_shared_from_this<Port> {
     explicit Port(const Executor& executor) : datagrams(executor), listener(executor) {}
@@ -261,13 +261,13 @@ struct Server::State {
 
   Task<void> watch_addresses();
   bool admits(const Port& port, const SocketAddress& peer) const {
-    return !port.on_node_address || upstream_nodes.admits(peer.address());
+    return !port.on_node_address || upstream_kubelet_nodes.admits(peer.address());
   }
   void serve(Port& port) {
     tasks->spawn("DNS over UDP", serve_datagrams(&port));
     tasks->spawn("DNS over TCP", accept(&port));
   }
-  Task<void> listen_for_upstream_nodes();
+  Task<void> listen_for_upstream_kubelet_nodes();
   Task<void> follow_pod(PortRedirect* redirect);
   Task<void> serve_in_pod(PortRedirect* redirect, const sys::PodNamespace::State* pod);
   Task<void> serve_datagrams(Port* port);
@@ -302,11 +302,11 @@ Task<void> Server::State::watch_addresses() {
   }
 }
 
-Task<void> Server::State::listen_for_upstream_nodes() {
+Task<void> Server::State::listen_for_upstream_kubelet_nodes() {
   constexpr Duration kRetryDelay = 30s;
   for (std::set<netlink::IpAddress> listening;;) {
     bool failed = false;
-    for (const netlink::IpAddress& address : upstream_nodes.listen_addresses()) {
+    for (const netlink::IpAddress& address : upstream_kubelet_nodes.listen_addresses()) {
       if (listening.contains(address)) continue;
       if (const Result<void> opened = open(address, wellknown::kClusterDnsHostPort); !opened) {
         log::error("dns", "failed to serve the nodes that run upstream's kubelet",
@@ -321,7 +321,7 @@ Task<void> Server::State::listen_for_upstream_nodes() {
     if (failed) {
       co_await env.clock->sleep_for(kRetryDelay);
     } else {
-      co_await upstream_nodes.changed();
+      co_await upstream_kubelet_nodes.changed();
     }
   }
 }
@@ -452,7 +452,7 @@ Task<std::string> read_framed(asio::ip::tcp::socket* socket) {
   if (ec) co_return "";
   const std::size_t size = static_cast<std::size_t>(static_cast<unsigned char>(packet[0])) << 8U |
                            static_cast<unsigned char>(packet[1]);
-  if (size < kHeaderSize || size > kMaxQuery) co_return "";
+  if (size < kHeaderSize || size > kMaxQueryBytes) co_return "";
   packet.assign(size, '\0');
   co_await asio::async_read(*socket, asio::buffer(packet),
                             asio::redirect_error(asio::use_awaitable, ec));
@@ -532,7 +532,7 @@ void Server::start(TaskGroup& group) {
       group.spawn("DNS ruleset watcher", port->redirect->repair_on_change(state_->env));
     }
   }
-  group.spawn("DNS for other nodes", state_->listen_for_upstream_nodes());
+  group.spawn("DNS for other nodes", state_->listen_for_upstream_kubelet_nodes());
 }
 
 }  // namespace skiff::dns

@@ -30,15 +30,14 @@ asio::ip::address address_of(const Nameserver& server) {
 Error socket_error(const error_code& ec) { return {Code::unavailable, "DNS: " + ec.message()}; }
 
 // Datagrams can be spoofed, so accept only a response that matches the query.
-bool matches_query(const Message& m, const QueryKey& requested, std::uint16_t id) {
-  return m.response && m.id == id && m.question.type == requested.question.type &&
-         m.question.klass == requested.question.klass &&
-         same_name(m.question.name, requested.question.name);
+bool matches_query(const Message& m, const QueryKey& key, std::uint16_t id) {
+  return m.response && m.id == id && m.question.type == key.question.type &&
+         m.question.klass == key.question.klass && same_name(m.question.name, key.question.name);
 }
 
 // Each query uses a new socket, so that its source port is unpredictable (RFC 5452).
 Task<Result<Message>> query_udp(Executor executor, Nameserver server, std::string packet,
-                                QueryKey requested, std::uint16_t id) {
+                                QueryKey key, std::uint16_t id) {
   asio::ip::udp::socket socket(executor);
   const asio::ip::udp::endpoint to(address_of(server), server.port);
   error_code ec;
@@ -51,13 +50,13 @@ Task<Result<Message>> query_udp(Executor executor, Nameserver server, std::strin
         asio::buffer(received), asio::redirect_error(asio::use_awaitable, ec));
     if (ec) break;
     auto message = parse_message(std::string_view(received).substr(0, n));
-    if (message && matches_query(*message, requested, id)) co_return std::move(*message);
+    if (message && matches_query(*message, key, id)) co_return std::move(*message);
   }
   co_return socket_error(ec);
 }
 
 Task<Result<Message>> query_tcp(Executor executor, Nameserver server, std::string packet,
-                                QueryKey requested, std::uint16_t id) {
+                                QueryKey key, std::uint16_t id) {
   asio::ip::tcp::socket socket(executor);
   error_code ec;
   const asio::ip::tcp::endpoint to(address_of(server), server.port);
@@ -81,7 +80,7 @@ Task<Result<Message>> query_tcp(Executor executor, Nameserver server, std::strin
   if (ec) co_return socket_error(ec);
   auto message = parse_message(received);
   if (!message) co_return message.error();
-  if (!matches_query(*message, requested, id)) {
+  if (!matches_query(*message, key, id)) {
     co_return Error{Code::unavailable, "DNS: the response does not match the query"};
   }
   co_return std::move(*message);
@@ -92,7 +91,7 @@ Task<Result<Message>> query_tcp(Executor executor, Nameserver server, std::strin
 Upstream::Upstream(Env env, std::vector<netlink::IpAddress> own_addresses, std::string resolv_conf)
     : env_(env), own_addresses_(std::move(own_addresses)), resolv_conf_(std::move(resolv_conf)) {}
 
-Task<void> Upstream::refresh() {
+Task<void> Upstream::reload_resolv_conf() {
   const TimePoint now = env_.clock->now();
   if (read_at_ && now - *read_at_ < (failed_ ? kReloadPeriodAfterFailure : kReloadPeriod))
     co_return;
@@ -115,26 +114,26 @@ Task<void> Upstream::refresh() {
   preferred_ = 0;
 }
 
-Task<Result<Message>> Upstream::query_server(Nameserver server, std::string packet,
-                                             QueryKey requested, std::uint16_t id) {
-  Task<Result<Message>> udp = query_udp(env_.executor, server, packet, requested, id);
+Task<Result<Message>> Upstream::query_server(Nameserver server, std::string packet, QueryKey key,
+                                             std::uint16_t id) {
+  Task<Result<Message>> udp = query_udp(env_.executor, server, packet, key, id);
   Result<Message> answer = co_await with_timeout(*env_.clock, kTimeout, "DNS", std::move(udp));
   if (!answer || !answer->truncated) co_return answer;
-  Task<Result<Message>> tcp = query_tcp(env_.executor, server, packet, requested, id);
+  Task<Result<Message>> tcp = query_tcp(env_.executor, server, packet, key, id);
   Result<Message> complete = co_await with_timeout(*env_.clock, kTimeout, "DNS", std::move(tcp));
   co_return complete ? std::move(complete) : std::move(answer);  // else the truncated response
 }
 
-Task<Result<Message>> Upstream::exchange(QueryKey requested) {
-  co_await refresh();
+Task<Result<Message>> Upstream::exchange(QueryKey key) {
+  co_await reload_resolv_conf();
   Message query;
   query.id = static_cast<std::uint16_t>(env_.random->next());
   query.recursion_desired = true;
-  query.checking_disabled = requested.checking_disabled;
-  query.question = requested.question;
-  query.edns = Edns{kEdnsUdpSize, 0, requested.dnssec_ok};
+  query.checking_disabled = key.checking_disabled;
+  query.question = key.question;
+  query.edns = Edns{kEdnsUdpSize, 0, key.dnssec_ok};
   const std::string packet = encode(query);
-  const std::vector<Nameserver>* stub = settings_.stub_for(requested.question.name);
+  const std::vector<Nameserver>* stub = settings_.stub_for(key.question.name);
   const std::vector<Nameserver> servers = stub != nullptr             ? *stub
                                           : settings_.servers.empty() ? host_servers_
                                                                       : settings_.servers;
@@ -143,7 +142,7 @@ Task<Result<Message>> Upstream::exchange(QueryKey requested) {
   Result<Message> answer = Error{Code::unavailable, "DNS: no upstream server is configured"};
   for (std::size_t i = 0; i < std::min(servers.size(), kMaxAttempts); ++i) {
     const std::size_t index = (first + i) % servers.size();
-    answer = co_await query_server(servers[index], packet, requested, query.id);
+    answer = co_await query_server(servers[index], packet, key, query.id);
     const bool useful =
         answer && answer->rcode != Rcode::server_failure && answer->rcode != Rcode::refused;
     if (!useful) continue;

@@ -47,15 +47,15 @@ class Upstream {
 
   // Returns the first response other than SERVFAIL or REFUSED, or else the last result. Tries the
   // last successful nameserver first. The list is reloaded periodically, since laptops change
-  // networks. Fails with unavailable if none responds.
-  Task<Result<Message>> exchange(QueryKey requested);
+  // networks. Fails if none responds.
+  Task<Result<Message>> exchange(QueryKey key);
 
   void configure(Settings settings) { settings_ = std::move(settings); }
   const Settings& settings() const { return settings_; }
 
  private:
-  Task<void> refresh();
-  Task<Result<Message>> query_server(Nameserver server, std::string packet, QueryKey requested,
+  Task<void> reload_resolv_conf();
+  Task<Result<Message>> query_server(Nameserver server, std::string packet, QueryKey key,
                                      std::uint16_t id);
 
   Env env_;

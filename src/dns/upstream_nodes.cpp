@@ -4,8 +4,9 @@
 
 namespace skiff::dns {
 
-UpstreamNodes::UpstreamNodes(Executor executor, client::TypedInformer<api::corev1::Node> nodes,
-                             std::string own_name, netlink::Ranges cluster_cidr)
+UpstreamKubeletNodes::UpstreamKubeletNodes(Executor executor,
+                                           client::TypedInformer<api::corev1::Node> nodes,
+                                           std::string own_name, netlink::Ranges cluster_cidr)
     : nodes_(nodes),
       own_name_(std::move(own_name)),
       cluster_cidr_(std::move(cluster_cidr)),
@@ -13,7 +14,7 @@ UpstreamNodes::UpstreamNodes(Executor executor, client::TypedInformer<api::corev
   nodes_.add_handler([this](const auto& before, const auto& now) { update(*before, *now); });
 }
 
-void UpstreamNodes::update(api::corev1::Node before, api::corev1::Node now) {
+void UpstreamKubeletNodes::update(api::corev1::Node before, api::corev1::Node now) {
   if (before.status().addresses() != now.status().addresses()) {
     for (const api::corev1::NodeAddress entry : before.status().addresses()) {
       const auto address = netlink::IpAddress::parse(entry.address());
@@ -30,7 +31,7 @@ void UpstreamNodes::update(api::corev1::Node before, api::corev1::Node now) {
   if (!names_.empty()) changed_.notify_all();
 }
 
-std::vector<netlink::IpAddress> UpstreamNodes::listen_addresses() const {
+std::vector<netlink::IpAddress> UpstreamKubeletNodes::listen_addresses() const {
   std::vector<netlink::IpAddress> out;
   if (names_.empty()) return out;
   for (const std::string& text : wellknown::cluster_dns_addresses(*nodes_.get("", own_name_))) {
@@ -39,7 +40,7 @@ std::vector<netlink::IpAddress> UpstreamNodes::listen_addresses() const {
   return out;
 }
 
-bool UpstreamNodes::admits(const netlink::IpAddress& client) const {
+bool UpstreamKubeletNodes::admits(const netlink::IpAddress& client) const {
   return !names_.empty() && (cluster_cidr_.contains(client) || node_addresses_.contains(client));
 }
 

@@ -10,13 +10,13 @@
 
 namespace skiff::dns {
 
-class UpstreamNodes {
+class UpstreamKubeletNodes {
  public:
   // `own_name` is the name of this node. *this must outlive the informer's task.
-  UpstreamNodes(Executor executor, client::TypedInformer<api::corev1::Node> nodes,
-                std::string own_name, netlink::Ranges cluster_cidr);
-  UpstreamNodes(const UpstreamNodes&) = delete;
-  UpstreamNodes& operator=(const UpstreamNodes&) = delete;
+  UpstreamKubeletNodes(Executor executor, client::TypedInformer<api::corev1::Node> nodes,
+                       std::string own_name, netlink::Ranges cluster_cidr);
+  UpstreamKubeletNodes(const UpstreamKubeletNodes&) = delete;
+  UpstreamKubeletNodes& operator=(const UpstreamKubeletNodes&) = delete;
 
   // The addresses on which this node should listen: none unless it is a server and the cluster has
   // such nodes.
