@@ -27,7 +27,7 @@ class CriNetwork final : public network::PodNetwork {
           co_await with_timeout(*env_.clock, kReadyTimeout, "pod network", builtin_->wait_ready()));
       // Its addresses are in the order of the cluster's IP families; containerd's have IPv4 first.
       for (const network::Attachment& attachment : builtin_->attachments()) {
-        if (attachment.pod_id == sandbox.id) co_return attachment.address;
+        if (attachment.sandbox_id == sandbox.id) co_return attachment.address;
       }
       co_return unavailable(
           "the CRI runtime's CNI configuration does not lead to the network \"skiff\"; remove the "

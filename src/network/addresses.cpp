@@ -43,8 +43,8 @@ bool AddressPool::reserve(const IpAddress& address) { return taken_.insert(addre
 
 void AddressPool::deallocate(const IpAddress& address) { taken_.erase(address); }
 
-std::string host_interface(std::string_view pod_id) {
-  return fmt::format("{}{:012x}", kHostInterfacePrefix, fnv1a_64(pod_id) >> 16U);
+std::string host_interface(std::string_view sandbox_id) {
+  return fmt::format("{}{:012x}", kHostInterfacePrefix, fnv1a_64(sandbox_id) >> 16U);
 }
 
 netlink::MacAddress mac_of(const IpAddress& address) {
@@ -58,7 +58,7 @@ std::string alias_of(const VethOwner& owner) {
   for (const IpAddress& a : owner.addresses) {
     addresses += (addresses.empty() ? "" : ",") + a.to_string();
   }
-  return fmt::format("skiff {} {}", addresses, owner.pod_id);
+  return fmt::format("skiff {} {}", addresses, owner.sandbox_id);
 }
 
 std::optional<VethOwner> owner_of(std::string_view alias) {

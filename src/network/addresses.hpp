@@ -39,8 +39,8 @@ class AddressPool {
 
 inline constexpr std::string_view kHostInterfacePrefix = "skf";
 // The name of a pod's host-side veth: kHostInterfacePrefix and twelve hex digits of a hash of the
-// pod's id.
-std::string host_interface(std::string_view pod_id);
+// sandbox ID.
+std::string host_interface(std::string_view sandbox_id);
 // Derives a locally administered MAC from the address, so that neighbor caches stay valid when the
 // address is reused.
 netlink::MacAddress mac_of(const netlink::IpAddress& address);
@@ -48,7 +48,7 @@ netlink::MacAddress mac_of(const netlink::IpAddress& address);
 // The data encoded in the alias of a host-side veth. Parsing yields nothing for foreign links.
 struct VethOwner {
   std::vector<netlink::IpAddress> addresses;  // at least one, at most one of each family
-  std::string pod_id;
+  std::string sandbox_id;
   int link = 0;  // the index of the host-side veth, or 0
 };
 std::string alias_of(const VethOwner& owner);

@@ -29,9 +29,9 @@ class OperationGuard {
   std::string id_;
 };
 
-inline Error busy_error(const std::string& pod_id) {
+inline Error busy_error(const std::string& sandbox_id) {
   return {Code::conflict,
-          fmt::format("another network operation on pod {} is in progress; try again", pod_id)};
+          fmt::format("another network operation on pod {} is in progress; try again", sandbox_id)};
 }
 
 }  // namespace skiff::network

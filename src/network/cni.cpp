@@ -30,8 +30,8 @@ std::vector<std::string> list_sorted(const std::string& directory) {
 
 Result<Value> load_config(const CniOptions& options) {
   const std::string& directory = options.config_dir;
-  Error none{Code::unavailable,
-             "no CNI configuration in " + directory + ": install a network plugin"};
+  Error unusable{Code::unavailable,
+                 "no CNI configuration in " + directory + ": install a network plugin"};
   for (const std::string& name : list_sorted(directory)) {
     if (!name.ends_with(".conflist") && !name.ends_with(".conf") && !name.ends_with(".json"))
       continue;
@@ -46,9 +46,10 @@ Result<Value> load_config(const CniOptions& options) {
       continue;
     }
     if (config) return config;
-    none.message = "the CNI configuration " + path + " cannot be used: " + config.error().message;
+    unusable.message =
+        "the CNI configuration " + path + " cannot be used: " + config.error().message;
   }
-  return none;
+  return unusable;
 }
 
 // The plugin chain of one sandbox. Blocks.

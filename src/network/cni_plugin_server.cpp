@@ -39,8 +39,8 @@ bool is_container_id(const std::string& id) {
   return !id.empty() && id.size() <= 128 && std::ranges::all_of(id, allowed);
 }
 
-api::Value add_result(const Network& builtin, const PodAddress& address,
-                      const api::Value& request) {
+api::Value result_of_add(const Network& builtin, const PodAddress& address,
+                         const api::Value& request) {
   using api::Value;
   Value result;
   result.member("interfaces").push_back(Value::object({{"name", address.host_interface}}));
@@ -135,7 +135,7 @@ Task<void> ExtensibleNetwork::State::run(TaskGroup* group) {
   while (!needed) co_await needed_changed.wait();
   if (!plugins) {
     std::set<std::string> live;
-    for (const Attachment& attachment : builtin.attachments()) live.insert(attachment.pod_id);
+    for (const Attachment& attachment : builtin.attachments()) live.insert(attachment.sandbox_id);
     co_await activate(std::move(live));
   }
   while (!acceptor.is_open()) {
@@ -196,7 +196,7 @@ Task<api::Value> ExtensibleNetwork::State::answer(api::Value request) {
   if (const auto own = attaching.find(id); own != attaching.end()) sandbox.bandwidth = own->second;
   const Result<PodAddress> address = co_await builtin.attach(std::move(sandbox));
   if (!address) co_return cni::error_reply(try_again, address.error().message);
-  co_return add_result(builtin, *address, request);
+  co_return result_of_add(builtin, *address, request);
 }
 
 Task<Result<void>> ExtensibleNetwork::State::run_plugins(Sandbox sandbox) {

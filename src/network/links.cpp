@@ -138,7 +138,7 @@ Result<std::vector<VethOwner>> list_attachments(netlink::Route& route) {
   for (const auto& l : links) {
     if (l.kind != "veth" || !is_host_interface_name(l.name)) continue;
     auto owner = owner_of(l.alias);
-    if (owner && host_interface(owner->pod_id) == l.name) {
+    if (owner && host_interface(owner->sandbox_id) == l.name) {
       pods.push_back(std::move(*owner));
       pods.back().link = l.index;
     } else if (l.alias.empty()) {
@@ -151,7 +151,8 @@ Result<std::vector<VethOwner>> list_attachments(netlink::Route& route) {
 
 // Returns true if the anti-spoofing table was installed.
 bool install_anti_spoofing(const std::vector<VethOwner>& pods, std::vector<Port> ports) {
-  for (const VethOwner& pod : pods) ports.push_back({host_interface(pod.pod_id), pod.addresses});
+  for (const VethOwner& pod : pods)
+    ports.push_back({host_interface(pod.sandbox_id), pod.addresses});
   const Result<void> anti_spoofing = commit_batch(anti_spoofing_table(ports));
   if (anti_spoofing) return true;
   log::warn("network",
@@ -173,7 +174,7 @@ Result<void> write_ipv6_sysctl(const std::string& link, const char* name, const 
 // hook: it learns their source, and passes them to the host's IP stack through the port itself.
 // Therefore the port does not learn, has no IPv6, and fails every reverse path check.
 Result<void> connect_port(netlink::Route& route, int link, int bridge, const VethOwner& owner) {
-  const std::string name = host_interface(owner.pod_id);
+  const std::string name = host_interface(owner.sandbox_id);
   SKIFF_CHECK(write_ipv6_sysctl(name, "disable_ipv6", "1"));
   SKIFF_CHECK(netlink::write_sysctl("net/ipv4/conf/" + name + "/rp_filter", "1"));
   LinkChange change;
@@ -300,7 +301,7 @@ Result<std::string> link_drift(const Options& options, const Ranges& pod_cidrs, 
   if (!found->up) return options.bridge + " is down";
   for (const netlink::Link& link : links) {
     const auto owner = owner_of(link.alias);
-    if (!owner || host_interface(owner->pod_id) != link.name) continue;
+    if (!owner || host_interface(owner->sandbox_id) != link.name) continue;
     if (link.master != bridge || !link.up) return link.name + " is disconnected";
   }
   SKIFF_TRY(const auto addresses, route.addresses(bridge));
@@ -374,10 +375,10 @@ Result<void> set_up_pod_veth(const VethConfig& veth) {
     gateway.interface = eth0.index;
     gateway.link_scope = true;
     SKIFF_CHECK(route.add_route(gateway));
-    RouteEntry all;
-    all.gateway = a;
-    all.interface = eth0.index;
-    SKIFF_CHECK(route.add_route(all));
+    RouteEntry default_route;
+    default_route.gateway = a;
+    default_route.interface = eth0.index;
+    SKIFF_CHECK(route.add_route(default_route));
   }
   return {};
 }

@@ -33,15 +33,15 @@ struct Network::State {
   std::set<std::string> busy;
 
   static PodAddress address_of(const VethOwner& owner) {
-    PodAddress out{owner.addresses.front(), std::nullopt, host_interface(owner.pod_id)};
+    PodAddress out{owner.addresses.front(), std::nullopt, host_interface(owner.sandbox_id)};
     if (owner.addresses.size() > 1) out.second = owner.addresses.back();
     return out;
   }
 
-  VethConfig veth_config_for(const std::string& pod_id, const PodAddress& address,
+  VethConfig veth_config_for(const std::string& sandbox_id, const PodAddress& address,
                              std::string netns) const {
     VethConfig veth;
-    veth.owner = {address.all(), pod_id, 0};
+    veth.owner = {address.all(), sandbox_id, 0};
     for (const AddressPool& pool : pools) veth.gateways.push_back(pool.gateway());
     veth.host_interface = address.host_interface;
     veth.netns_path = std::move(netns);
@@ -89,9 +89,9 @@ struct Network::State {
     return allocated;
   }
 
-  void forget(const std::string& pod_id) {
-    sandboxes.erase(pod_id);
-    const auto it = pods.find(pod_id);
+  void forget(const std::string& sandbox_id) {
+    sandboxes.erase(sandbox_id);
+    const auto it = pods.find(sandbox_id);
     if (it == pods.end()) return;
     deallocate(it->second.all());
     pods.erase(it);
@@ -105,9 +105,9 @@ struct Network::State {
 
   Task<Mutex::Lock> lock();
   Task<void> wait_unlocked() { const Mutex::Lock guard = co_await mutex.lock(); }
-  Task<std::string> find_drift(bool links);
+  Task<std::string> find_drift(bool check_links);
   Task<void> repair(std::string change);
-  Task<void> reconcile(bool links);
+  Task<void> reconcile(bool check_links);
   Task<std::vector<VethConfig>> find_missing_veths();
   Task<void> restore_veths();
   Task<void> watch_links();
@@ -118,7 +118,7 @@ struct Network::State {
 namespace {
 
 constexpr Duration kTimeout = 10s;
-constexpr Duration kLinkTimeout = 3s, kLinkDelay = 2ms;
+constexpr Duration kLinkTimeout = 3s, kPollPeriod = 2ms;
 constexpr Duration kSysctlPeriod = 5s, kLinkEventDelay = 500ms;
 
 }  // namespace
@@ -127,13 +127,14 @@ constexpr Duration kSysctlPeriod = 5s, kLinkEventDelay = 500ms;
 // is destroyed.
 Task<Mutex::Lock> Network::State::lock() {
   Mutex::Lock guard = co_await mutex.lock();
-  while (!busy.empty()) co_await env.clock->sleep_for(kLinkDelay);
+  while (!busy.empty()) co_await env.clock->sleep_for(kPollPeriod);
   co_return guard;
 }
 
-Task<std::string> Network::State::find_drift(bool links) {
-  auto work = [o = options, cidrs = pod_cidrs, index = bridge.index, links] {
-    const auto found = links ? link_drift(o, cidrs, index) : Result<std::string>(std::string());
+Task<std::string> Network::State::find_drift(bool check_links) {
+  auto work = [o = options, cidrs = pod_cidrs, index = bridge.index, check_links] {
+    const auto found =
+        check_links ? link_drift(o, cidrs, index) : Result<std::string>(std::string());
     if (!found) log::debug("network", "failed to verify links", {{"error", found.error()}});
     return found && !found->empty() ? *found : sysctl_drift(o, cidrs);
   };
@@ -164,12 +165,12 @@ Task<void> Network::State::repair(std::string change) {
   repair_error = done ? "" : done.error().message;
 }
 
-Task<void> Network::State::reconcile(bool links) {
-  std::string change = co_await find_drift(links);
+Task<void> Network::State::reconcile(bool check_links) {
+  std::string change = co_await find_drift(check_links);
   if (change.empty()) co_return;
   // A pod that is being attached or detached can look like drift, so check again.
   const Mutex::Lock guard = co_await lock();
-  change = co_await find_drift(links);
+  change = co_await find_drift(check_links);
   if (!change.empty()) co_await repair(std::move(change));
 }
 
@@ -199,7 +200,7 @@ Task<void> Network::State::restore_veths() {
       continue;
     }
     // A retry would cause link events, and so further retries.
-    sandboxes.erase(veth.owner.pod_id);
+    sandboxes.erase(veth.owner.sandbox_id);
     log::error("network", "failed to restore a pod's interface; delete the pod",
                {{"address", veth.owner.addresses.front().to_string()}, {"error", done.error()}});
   }
@@ -316,12 +317,12 @@ Task<Result<void>> Network::start(Ranges pod_cidrs) {
   state->bridge = std::move(*bridge);
   for (const auto& [id, address] : state->pods) state->reserve(address.all());
   for (const auto& owner : state->bridge.pods) {
-    if (state->pods.contains(owner.pod_id)) continue;
+    if (state->pods.contains(owner.sandbox_id)) continue;
     if (!state->reserve(owner.addresses)) {
       log::error("network", "duplicate pod IP address",
-                 {{"address", owner.addresses.front().to_string()}, {"pod", owner.pod_id}});
+                 {{"address", owner.addresses.front().to_string()}, {"pod", owner.sandbox_id}});
     }
-    state->pods.emplace(owner.pod_id, State::address_of(owner));
+    state->pods.emplace(owner.sandbox_id, State::address_of(owner));
   }
   log::info("network", "pod network ready",
             {{"bridge", state->options.bridge},
@@ -337,7 +338,9 @@ std::vector<Attachment> Network::attachments() const {
   return all;
 }
 
-bool Network::is_attached(const std::string& pod_id) const { return state_->pods.contains(pod_id); }
+bool Network::is_attached(const std::string& sandbox_id) const {
+  return state_->pods.contains(sandbox_id);
+}
 
 Task<Result<std::vector<Attachment>>> Network::recover(std::set<std::string> live) {
   const auto state = state_;
@@ -346,14 +349,14 @@ Task<Result<std::vector<Attachment>>> Network::recover(std::set<std::string> liv
     if (!live.contains(id)) stale.push_back(id);
   }
   for (const auto& id : stale) {
-    auto gone = co_await detach(id);
-    if (!gone) co_return gone.error();
+    auto detached = co_await detach(id);
+    if (!detached) co_return detached.error();
   }
   co_return attachments();
 }
 
 Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
-  const std::string& pod_id = sandbox.id;
+  const std::string& sandbox_id = sandbox.id;
   const auto state = state_;
   if (state->pools.empty()) {
     const Result<void> ready =
@@ -364,16 +367,16 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
     }
   }
   co_await state->wait_unlocked();
-  const OperationGuard busy(state->busy, pod_id);
-  if (!busy.acquired()) co_return busy_error(pod_id);
+  const OperationGuard busy(state->busy, sandbox_id);
+  if (!busy.acquired()) co_return busy_error(sandbox_id);
 
-  const auto known = state->pods.find(pod_id);
+  const auto known = state->pods.find(sandbox_id);
   if (known != state->pods.end()) {
     const PodAddress address = known->second;
-    const VethConfig veth = state->veth_config_for(pod_id, address, sandbox.netns_path);
+    const VethConfig veth = state->veth_config_for(sandbox_id, address, sandbox.netns_path);
     auto inspect = [veth] { return adopt_veth(veth); };
     if (co_await state->env.blocking->run(std::move(inspect))) {
-      state->sandboxes[pod_id] = {pod_id, sandbox.netns_path, sandbox.bandwidth, nullptr};
+      state->sandboxes[sandbox_id] = {sandbox_id, sandbox.netns_path, sandbox.bandwidth, nullptr};
       co_return address;
     }
     // The veth pair is incomplete or belongs to a deleted namespace.
@@ -383,39 +386,39 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
   } else {
     auto allocated = state->allocate();
     if (!allocated) co_return allocated.error();
-    const VethOwner owner{std::move(*allocated), pod_id, 0};
-    state->pods.emplace(pod_id, State::address_of(owner));
+    const VethOwner owner{std::move(*allocated), sandbox_id, 0};
+    state->pods.emplace(sandbox_id, State::address_of(owner));
   }
 
-  const PodAddress address = state->pods.at(pod_id);
-  VethConfig veth = state->veth_config_for(pod_id, address, sandbox.netns_path);
+  const PodAddress address = state->pods.at(sandbox_id);
+  VethConfig veth = state->veth_config_for(sandbox_id, address, sandbox.netns_path);
   veth.bandwidth = sandbox.bandwidth;
   auto connect = [veth] { return attach_veth(veth); };
   auto result = co_await state->env.blocking->run(std::move(connect));
   if (!result) {
-    state->forget(pod_id);
-    co_return annotate(result.error(), "failed to attach pod " + pod_id);
+    state->forget(sandbox_id);
+    co_return annotate(result.error(), "failed to attach pod " + sandbox_id);
   }
-  state->sandboxes[pod_id] = {pod_id, sandbox.netns_path, sandbox.bandwidth, nullptr};
+  state->sandboxes[sandbox_id] = {sandbox_id, sandbox.netns_path, sandbox.bandwidth, nullptr};
   auto inspect = [veth] { return link_running(veth.host_interface) && ipv6_ready(veth); };
-  for (Duration waited{}; waited < kLinkTimeout; waited += kLinkDelay) {
+  for (Duration waited{}; waited < kLinkTimeout; waited += kPollPeriod) {
     if (co_await state->env.blocking->run(inspect)) break;
-    co_await state->env.clock->sleep_for(kLinkDelay);
+    co_await state->env.clock->sleep_for(kPollPeriod);
   }
   co_return address;
 }
 
-Task<Result<void>> Network::detach(std::string pod_id) {
+Task<Result<void>> Network::detach(std::string sandbox_id) {
   const auto state = state_;
   co_await state->wait_unlocked();
-  const OperationGuard busy(state->busy, pod_id);
-  if (!busy.acquired()) co_return busy_error(pod_id);
-  if (!state->pods.contains(pod_id)) co_return Result<void>{};
-  const VethConfig veth = state->veth_config_for(pod_id, state->pods.at(pod_id), "");
+  const OperationGuard busy(state->busy, sandbox_id);
+  if (!busy.acquired()) co_return busy_error(sandbox_id);
+  if (!state->pods.contains(sandbox_id)) co_return Result<void>{};
+  const VethConfig veth = state->veth_config_for(sandbox_id, state->pods.at(sandbox_id), "");
   auto remove = [veth] { return detach_veth(veth); };
   auto removed = co_await state->env.blocking->run(std::move(remove));
-  if (!removed) co_return annotate(removed.error(), "failed to detach pod " + pod_id);
-  state->forget(pod_id);
+  if (!removed) co_return annotate(removed.error(), "failed to detach pod " + sandbox_id);
+  state->forget(sandbox_id);
   co_return Result<void>{};
 }
 

@@ -296,8 +296,8 @@ Task<bool> PolicyController::State::sync() {
   dirty = false;
   if (!active && tables.front().policies() > 0) co_await activate();
   for (PolicyTable& table : tables) {
-    // The number of slices is bounded, because other changes may keep adding pods.
-    for (std::size_t slices = active ? table.recompute_some() : 0; slices > 0; --slices) {
+    // The number of rounds is bounded, because other changes may keep adding pods.
+    for (std::size_t rounds = active ? table.recompute_some() : 0; rounds > 0; --rounds) {
       co_await yield();
       if (table.recompute_some() == 0) break;
     }

@@ -94,7 +94,7 @@ void log_oversized_policy(const NamespacedName& key, std::string_view cause) {
       {{"policy", key.to_string()}, {"error", cause}});
 }
 
-// Returns true if the number of namespaces changes to or from one.
+// Returns true if the number of namespaces changes to or from one, or is zero.
 bool count_reference(std::map<std::string, std::size_t>& references, const std::string& ns,
                      bool add) {
   const std::size_t before = references.size();
@@ -421,9 +421,9 @@ void PolicyTable::isolate_pod(const NamespacedName& key, const PolicyPod& pod, D
   if (names.empty()) return;
   rules.push_back(Rule().verdict({nft::Verdict::Type::drop, ""}));
   const std::string name = chain_name(direction == Direction::in ? "in" : "out", key.ns, names);
-  nft::RulesPtr& created = chains_[name];
-  if (!created) created = std::make_shared<const std::vector<Rule>>(std::move(rules));
-  items.chains[name] = created;
+  nft::RulesPtr& cached = chains_[name];
+  if (!cached) cached = std::make_shared<const std::vector<Rule>>(std::move(rules));
+  items.chains[name] = cached;
   Slot slot{direction == Direction::in ? "ingress" : "egress", {}};
   nft::append_address(slot.key, pod.address);
   items.elements[std::move(slot)] = {{}, nft::Verdict{nft::Verdict::Type::jump, name}};

@@ -19,7 +19,7 @@ using api::Ptr;
 using api::corev1::Node;
 
 constexpr Duration kDebounce = 50ms;
-constexpr Duration kRetry = 5s;
+constexpr Duration kRouteRetryDelay = 5s;
 constexpr std::uint16_t kTunnelPort = 8472;  // the default of Linux and flannel
 
 // Returns true if a Node update affects routes.
@@ -69,9 +69,9 @@ Result<std::string> read_other_addresses(const netlink::IpAddress& node_ip) {
 
 Result<void> remove_routes(netlink::Route& route, const RouteChanges& changes) {
   for (const netlink::RouteEntry& r : changes.remove) {
-    const Result<void> gone = route.delete_route(r);
+    const Result<void> removed = route.delete_route(r);
     // Deleting a link deletes its routes.
-    if (!gone && gone.error().code != Code::not_found) return gone.error();
+    if (!removed && removed.error().code != Code::not_found) return removed.error();
   }
   return {};
 }
@@ -150,7 +150,7 @@ struct RouteController::State {
       dirty = false;
       const bool done = co_await reconcile_once();
       if (!done) {
-        co_await env.clock->sleep_for(kRetry);
+        co_await env.clock->sleep_for(kRouteRetryDelay);
         continue;
       }
       while (!dirty) co_await changed.wait();

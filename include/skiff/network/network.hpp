@@ -5,7 +5,7 @@
 // through the bridge's address. Every packet therefore crosses the node's IP layer, where conntrack
 // sees both directions, so Services work without br_netfilter.
 //
-// The kernel holds the IP allocation state: the host end of each veth pair has the pod's id and
+// The kernel holds the IP allocation state: the host end of each veth pair has the sandbox ID and
 // address as its alias. It lives exactly as long as the pod's namespace and survives a restart or
 // kill -9 of skiff. Nothing is written to disk, and an address cannot be allocated twice.
 //
@@ -45,7 +45,7 @@ struct Options {
 };
 
 struct Attachment {
-  std::string pod_id;
+  std::string sandbox_id;
   PodAddress address;
 };
 
@@ -70,14 +70,14 @@ class Network final : public PodNetwork {
 
   // Returns the current attachments, including those discovered by start().
   std::vector<Attachment> attachments() const;
-  bool is_attached(const std::string& pod_id) const;
+  bool is_attached(const std::string& sandbox_id) const;
   // Detaches every pod not in `live`. Returns those that stay.
   Task<Result<std::vector<Attachment>>> recover(std::set<std::string> live);
 
   // Waits up to ten seconds for start() to succeed. Fails with unavailable after that, or if the
   // pod CIDR is exhausted ("no IP addresses available in range set").
   Task<Result<PodAddress>> attach(Sandbox sandbox) override;
-  Task<Result<void>> detach(std::string pod_id) override;
+  Task<Result<void>> detach(std::string sandbox_id) override;
 
   IpAddress gateway() const;  // the bridge's address: the first host of the first pod CIDR
   IpAddress gateway_of(const IpAddress& pod) const;  // that of the pod address's family

@@ -71,7 +71,7 @@ TEST_CASE("interface names fit the limit, and aliases identify the pod") {
   CHECK(host_interface(id) != host_interface(id + "x"));
   const auto owner = owner_of(alias_of({{*IpAddress::parse("10.42.0.9")}, id, 0}));
   REQUIRE(owner.has_value());
-  CHECK(owner->pod_id == id);
+  CHECK(owner->sandbox_id == id);
   REQUIRE(owner->addresses.size() == 1);
   CHECK(owner->addresses.front().to_string() == "10.42.0.9");
   const VethOwner two{{*IpAddress::parse("10.42.0.9"), *IpAddress::parse("fd00:42::9")}, id, 0};
