@@ -22,11 +22,8 @@ PLACES = (
 
 # Documents of other shapes in those places.
 OTHERS = (
-    "kubelet/stats/stats.cpp",  # the kubelet's summary
-    "kubelet/configuration.cpp",
-    "kubelet/server/configz.cpp",  # KubeletConfiguration
+    "kubelet/server/configz.cpp",  # the wrapper around the KubeletConfiguration
     "kubelet/images/image_api.cpp",  # responses for `skiff image`
-    "kubelet/images/credential_",  # credential provider configuration, requests and responses
     "kubelet/devices/cdi.cpp",  # specifications of the Container Device Interface
     "kubelet/volumes/csi_checkpoint.cpp",
     "kubelet/devices/device_plugins_checkpoint.cpp",
