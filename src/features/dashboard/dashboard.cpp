@@ -107,13 +107,13 @@ struct Dashboard::Impl {
     if (request.method != http::Method::post) {
       co_return Error{Code::bad_request, "only POST is allowed"};
     }
-    SKIFF_CO_TRY(Value query, api::parse_json(request.body));
+    SKIFF_CO_TRY(Value body, api::parse_json(request.body));
     if (name == "session") {
       auto identify = [connection = *request.connection] {
         return cli::is_own_connection(connection);
       };
       const bool from_owner = co_await env.blocking->run(std::move(identify));
-      SKIFF_CO_TRY(const std::string token, sessions.begin(query["key"].as_string(), from_owner));
+      SKIFF_CO_TRY(const std::string token, sessions.begin(body["key"].as_string(), from_owner));
       co_return Value::object({{"token", token}});
     }
     if (!sessions.is_valid(token_of(request.headers))) co_return no_session();
@@ -123,7 +123,7 @@ struct Dashboard::Impl {
           {{"context", access.context}, {"server", access.server}, {"namespace", access.ns}});
     }
     if (!options.handle_call) co_return Error{Code::not_found, "dashboard path not found"};
-    co_return co_await options.handle_call(name, std::move(query));
+    co_return co_await options.handle_call(name, std::move(body));
   }
 
   static Error no_session() {

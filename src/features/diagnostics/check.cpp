@@ -191,18 +191,19 @@ api::Value check_requirements(const std::string& data_dir,
 
 // Runs the checks in namespaces like those of a local cluster's nodes.
 int check_for_local_clusters(const std::string& data_dir, const api::Value& document) {
-  const localcluster::IdMappings users = localcluster::find_id_mappings();
+  const localcluster::IdMappings id_mappings = localcluster::find_id_mappings();
   if (document.is_null()) {
     std::printf("Requirements for %slocal clusters (skiff up):\n",
-                users.rootless ? "rootless " : "");
+                id_mappings.rootless ? "rootless " : "");
     std::fflush(stdout);
   }
   const localcluster::DelegatedScope scope =
       localcluster::find_delegated_scope();  // not possible inside the user namespace
-  const auto code = localcluster::run_as_namespace_root(users, CLONE_NEWNS | CLONE_NEWNET, [&] {
-    return report_requirements(check_requirements(data_dir, users.rootless ? &scope : nullptr),
-                               document);
-  });
+  const auto code =
+      localcluster::run_as_namespace_root(id_mappings, CLONE_NEWNS | CLONE_NEWNET, [&] {
+        return report_requirements(
+            check_requirements(data_dir, id_mappings.rootless ? &scope : nullptr), document);
+      });
   if (code) return *code;
   const std::string reason = cli::userns_blocker();
   const sys::Finding blocked{"namespaces", false, reason.empty() ? code.error().message : reason,
@@ -254,16 +255,16 @@ int check_main(std::vector<std::string> args) {
   if (security) return check_security(target->data_dir, output.json());
   // Without root, pods can run only in a local cluster.
   const bool local = target->local || (::geteuid() != 0 && selector.data_dir.empty());
-  const bool may_run = !target->local || target->local->require_running();
+  const bool may_be_running = !target->local || target->local->require_running();
   api::Value document = output.json() ? api::Value::object() : api::Value();
-  if (output.json() && may_run) {
+  if (output.json() && may_be_running) {
     if (const auto writes = fetch_write_summary(target->data_dir))
       document.set("writes", describe_writes(*writes));
   }
   const int code =
       local ? check_for_local_clusters(target->data_dir, document)
             : report_requirements(check_requirements(target->data_dir, nullptr), document);
-  if (may_run && !output.json()) print_writes(target->data_dir);
+  if (may_be_running && !output.json()) print_writes(target->data_dir);
   return code;
 }
 

@@ -160,9 +160,9 @@ Task<Finding> nodes_restricted(const CheckContext* context) {
 }
 
 Task<Finding> secrets_encrypted(const CheckContext* context) {
-  const std::string& kinds = context->encryption["kinds"].as_string();
-  const bool passed = kinds.find("secrets") != std::string::npos;
-  co_return evaluate(passed, passed ? kinds + " encrypted at rest, AES-256-GCM"
+  const std::string& resources = context->encryption["kinds"].as_string();
+  const bool passed = resources.find("secrets") != std::string::npos;
+  co_return evaluate(passed, passed ? resources + " encrypted at rest, AES-256-GCM"
                                     : "Secrets are stored unencrypted");
 }
 

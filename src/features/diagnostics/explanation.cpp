@@ -242,8 +242,8 @@ class StatusCheck {
     for (const auto condition : conditions) {
       const std::span<const std::string_view> unhealthy = kUnhealthyConditions;
       const std::span<const std::string_view> healthy = kHealthyConditions;
-      const auto problems = condition.status() == "True" ? unhealthy : healthy;
-      if (std::ranges::find(problems, condition.type()) == problems.end()) continue;
+      const auto problem_types = condition.status() == "True" ? unhealthy : healthy;
+      if (std::ranges::find(problem_types, condition.type()) == problem_types.end()) continue;
       const std::string& cause =
           condition.message().empty() ? condition.reason() : condition.message();
       add(fmt::format("has the condition {}={}{}{}", condition.type(), condition.status(),

@@ -133,7 +133,7 @@ class GroupTest {
         add_error(index, pod.error());
         co_return;
       }
-      (started == 0 ? node.sender : node.receiver) = *pod;
+      (started == 0 ? node.first_pod : node.second_pod) = *pod;
       if (!pod->cni_error.empty()) {
         found_[index].push_back(
             {Measurement::Outcome::unknown,
@@ -148,15 +148,15 @@ class GroupTest {
 
   Task<void> probe_own_node(std::size_t index) {
     const TestedNode& node = nodes_[index];
-    if (!node.sender) co_return;
-    auto probing = probe(index, node.sender->id, plan_own_probes(node, api_));
+    if (!node.first_pod) co_return;
+    auto probing = probe(index, node.first_pod->id, plan_own_probes(node, api_));
     co_await std::move(probing);
   }
 
   Task<void> probe_other_nodes(std::size_t index) {
     const TestedNode& node = nodes_[index];
-    if (!node.receiver) co_return;
-    auto probing = probe(index, node.receiver->id, plan_remote_probes(node, nodes_));
+    if (!node.second_pod) co_return;
+    auto probing = probe(index, node.second_pod->id, plan_remote_probes(node, nodes_));
     co_await std::move(probing);
   }
 
@@ -178,7 +178,7 @@ class GroupTest {
   }
 
   Task<void> remove_pods(std::size_t index) {
-    const std::array pods{&nodes_[index].sender, &nodes_[index].receiver};
+    const std::array pods{&nodes_[index].first_pod, &nodes_[index].second_pod};
     for (const auto* pod : pods) {
       if (!*pod) continue;
       auto sending = send(index, http::Method::delete_, "/" + (*pod)->id);

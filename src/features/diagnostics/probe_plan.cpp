@@ -47,13 +47,13 @@ bool has_family(const agent::TestPodInfo& pod, const netlink::IpAddress& address
 // WireGuard connects two nodes if one of them can be reached.
 bool is_separated_by_nat(const TestedNode& from, const TestedNode& to) {
   const bool wireguard = from.uses_wireguard && to.uses_wireguard;
-  const bool sender = from.sender->behind_nat, receiver = to.receiver->behind_nat;
-  return wireguard ? sender && receiver : sender || receiver;
+  const bool from_nat = from.first_pod->behind_nat, to_nat = to.second_pod->behind_nat;
+  return wireguard ? from_nat && to_nat : from_nat || to_nat;
 }
 
 class PlanBuilder {
  public:
-  explicit PlanBuilder(const TestedNode& node) : node_(node), pod_(*node.sender) {}
+  explicit PlanBuilder(const TestedNode& node) : node_(node), pod_(*node.first_pod) {}
 
   void add_node_services(const ApiAddresses& api) {
     plan_.request.ca_pem = pod_.ca_pem;
@@ -76,20 +76,20 @@ class PlanBuilder {
   }
 
   void add_local_pod() {
-    if (!node_.receiver) return;
-    for (const netlink::IpAddress& address : node_.receiver->addresses)
+    if (!node_.second_pod) return;
+    for (const netlink::IpAddress& address : node_.second_pod->addresses)
       add_echo(Target::local_pods, address, address.to_string());
   }
 
   void add_remote_pods(std::span<const TestedNode> group) {
     bool separated = false;
     for (const TestedNode& peer : group) {
-      if (!peer.receiver || &peer == &node_) continue;
+      if (!peer.second_pod || &peer == &node_) continue;
       if (is_separated_by_nat(node_, peer)) {
         separated = true;
         continue;
       }
-      for (const netlink::IpAddress& address : peer.receiver->addresses)
+      for (const netlink::IpAddress& address : peer.second_pod->addresses)
         add_echo(Target::remote_pods, address, "node " + peer.name);
     }
     if (!separated || !pod_.behind_nat) return;

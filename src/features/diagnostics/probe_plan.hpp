@@ -16,7 +16,7 @@ struct TestedNode {
   std::vector<ingress::ProxyPort> ingress_ports;
   bool has_external_ip = false;  // at which other nodes should reach it, even behind NAT
   // Each is absent if it failed to start.
-  std::optional<agent::TestPodInfo> sender, receiver;
+  std::optional<agent::TestPodInfo> first_pod, second_pod;
 };
 
 struct ApiAddress {
@@ -41,10 +41,10 @@ struct ProbePlan {
   std::vector<Measurement> skipped;
 };
 
-// The probes that a node's sender runs. `node` has a sender.
+// The probes that a node's first pod runs. `node` has that pod.
 ProbePlan plan_own_probes(const TestedNode& node, const ApiAddresses& api);
-// The probes of other nodes' pods, which its receiver runs. `node` has both pods, and is an element
-// of `group`.
+// The probes of other nodes' pods, which its second pod runs. `node` has both pods, and is an
+// element of `group`.
 ProbePlan plan_remote_probes(const TestedNode& node, std::span<const TestedNode> group);
 
 // One measurement for each target of the plan. `results` has an element for each probe.

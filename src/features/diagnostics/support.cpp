@@ -23,23 +23,23 @@ struct SupportArguments {
 };
 
 // Text is included verbatim and objects are redacted. Secrets and ConfigMaps are excluded.
-constexpr const char* kTexts[] = {"/version", "/readyz?verbose", "/livez?verbose", "/metrics"};
-constexpr const char* kDocuments[] = {"/skiff/v1/status",
-                                      "/api/v1/nodes",
-                                      "/api/v1/namespaces",
-                                      "/api/v1/pods",
-                                      "/api/v1/services",
-                                      "/api/v1/events",
-                                      "/api/v1/persistentvolumes",
-                                      "/api/v1/persistentvolumeclaims",
-                                      "/apis/apps/v1/deployments",
-                                      "/apis/apps/v1/statefulsets",
-                                      "/apis/apps/v1/daemonsets",
-                                      "/apis/batch/v1/jobs",
-                                      "/apis/networking.k8s.io/v1/ingresses",
-                                      "/apis/networking.k8s.io/v1/networkpolicies",
-                                      "/apis/apiregistration.k8s.io/v1/apiservices",
-                                      "/apis/coordination.k8s.io/v1/leases"};
+constexpr const char* kTextPaths[] = {"/version", "/readyz?verbose", "/livez?verbose", "/metrics"};
+constexpr const char* kDocumentPaths[] = {"/skiff/v1/status",
+                                          "/api/v1/nodes",
+                                          "/api/v1/namespaces",
+                                          "/api/v1/pods",
+                                          "/api/v1/services",
+                                          "/api/v1/events",
+                                          "/api/v1/persistentvolumes",
+                                          "/api/v1/persistentvolumeclaims",
+                                          "/apis/apps/v1/deployments",
+                                          "/apis/apps/v1/statefulsets",
+                                          "/apis/apps/v1/daemonsets",
+                                          "/apis/batch/v1/jobs",
+                                          "/apis/networking.k8s.io/v1/ingresses",
+                                          "/apis/networking.k8s.io/v1/networkpolicies",
+                                          "/apis/apiregistration.k8s.io/v1/apiservices",
+                                          "/apis/coordination.k8s.io/v1/leases"};
 
 class Bundle {
  public:
@@ -127,11 +127,11 @@ Task<Result<void>> collect(Env env, SupportArguments arguments) {
   // The bundle is most useful when the server is down, so continue without it.
   const auto client = co_await cli::make_client(env, arguments.cluster);
   if (client) {
-    for (const char* path : kTexts) {
+    for (const char* path : kTextPaths) {
       const std::string text = co_await get_text(client->get(), path);
       bundle.add(name_of(path) + ".txt", text);
     }
-    for (const char* path : kDocuments) {
+    for (const char* path : kDocumentPaths) {
       auto document = co_await cli::get_json(client->get(), path);
       if (document) redact(*document);
       bundle.add(name_of(path) + ".json", document ? api::to_json(*document, 1)

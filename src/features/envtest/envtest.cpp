@@ -149,7 +149,7 @@ Result<std::string> release_of_directory(const fs::path& program) {
 
 // Test suites pass gates that were meant for kube-apiserver, so those that skiff cannot switch are
 // left out with a warning.
-Result<void> resolve_version_and_gates(const ApiFlags& a, process::ServerOptions& o) {
+Result<void> complete_api_options(const ApiFlags& a, process::ServerOptions& o) {
   if (a.etcd_servers.empty()) return Error{Code::bad_request, "--etcd-servers must be specified"};
   if (o.emulated_version.empty()) {
     SKIFF_TRY(o.emulated_version, release_of_directory(program_invocation_name));
@@ -170,7 +170,7 @@ Result<void> resolve_version_and_gates(const ApiFlags& a, process::ServerOptions
 }
 
 // Returns the data directory of skiff's fake etcd, or "" for a real etcd.
-Task<std::string> query_etcd(Env env, std::string url) {
+Task<std::string> fake_etcd_directory(Env env, std::string url) {
   http::Client client(env);
   http::ClientRequest request;
   request.url = url + kDirectoryPath;
@@ -183,7 +183,7 @@ Result<void> choose_store(const ApiFlags& a, process::ServerOptions& o) {
   const std::string first = a.etcd_servers.substr(0, a.etcd_servers.find(','));
   std::string directory;
   const int code = cli::run_command("kube-apiserver", [&](Env env) -> Task<Result<void>> {
-    directory = co_await query_etcd(env, first);
+    directory = co_await fake_etcd_directory(env, first);
     co_return Result<void>();
   });
   if (code != 0) return Error{Code::unavailable, "failed to query " + first};
@@ -306,7 +306,7 @@ int kube_apiserver_main(std::vector<std::string> args) {
     std::printf("skiff envtest's kube-apiserver\n\n%s", flags.help().c_str());
     return 0;
   }
-  Result<void> valid = resolve_version_and_gates(a, o);
+  Result<void> valid = complete_api_options(a, o);
   if (valid) valid = choose_store(a, o);
   if (!valid) return fail_program("kube-apiserver", valid.error().message);
   o.provided.certificate = a.certificate.empty() ? a.cert_dir + "/apiserver.crt" : a.certificate;

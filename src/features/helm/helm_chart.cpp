@@ -31,11 +31,11 @@ const Ref kBindings{"rbac.authorization.k8s.io", "v1", "clusterrolebindings"};
 constexpr const char* kFinalizer = "helmcharts.helm.cattle.io/uninstall";
 constexpr Duration kInitialRetryDelay = 50ms;  // for the kinds to be served
 constexpr Duration kMaxRetryDelay = 10s;
-constexpr Duration kSecretPollPeriod = 60s;
+constexpr Duration kInputPollPeriod = 60s;
 
 // Whether the controller, or that of k3s, created `object` for a chart of this name.
-bool belongs_to(const api::Object& any, const api::Object& chart) {
-  const api::metav1::PartialObjectMetadata object(any.root());
+bool belongs_to(const api::Object& candidate, const api::Object& chart) {
+  const api::metav1::PartialObjectMetadata object(candidate.root());
   const auto is_chart = [&](api::metav1::OwnerReference owner) {
     return owner.kind() == "HelmChart" && owner.name() == chart.name();
   };
@@ -105,8 +105,8 @@ Task<Result<void>> HelmController::create_crds() {
   }
   client::ListOptions first_page;
   first_page.limit = 1;
-  for (const Ref* kind : {&kCharts, &kConfigs}) {
-    const auto served = co_await context_.client->list(*kind, first_page);
+  for (const Ref* collection : {&kCharts, &kConfigs}) {
+    const auto served = co_await context_.client->list(*collection, first_page);
     if (!served) co_return served.error();
   }
   co_return Result<void>();
@@ -191,7 +191,7 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
     outcome.requeue_after = kMaxRetryDelay;
     co_return outcome;
   }
-  if (job && !job->deleting() && job->annotations()[kHelmHash] != plan.hash) {
+  if (job && !job->deleting() && job->annotations()[kConfigHashAnnotation] != plan.hash) {
     client::DeleteOptions options;
     options.propagation_policy = "Foreground";  // wait for its pod to terminate
     options.uid = job->uid();
@@ -219,7 +219,7 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
     event(*chart, "Warning", "JobFailed", api::find_condition(*status, "Failed").message());
   }
   SKIFF_CO_CHECK(co_await store_status(charts_, chart, std::move(status).release(), &outcome));
-  if (!secrets.empty() || *resolved != chart) outcome.requeue_after = kSecretPollPeriod;
+  if (!secrets.empty() || *resolved != chart) outcome.requeue_after = kInputPollPeriod;
   co_return outcome;
 }
 
@@ -256,8 +256,8 @@ Task<Result<void>> HelmController::create_job(ObjectPtr chart, HelmJobPlan plan,
 // helm keeps a Secret (or ConfigMap) for each revision of a release.
 Task<Result<bool>> HelmController::has_release(const api::Object* chart) {
   const bool uses_config_maps = view_of(*chart).spec().driver() == "configmap";
-  const Ref& kind = uses_config_maps ? resources::kConfigMaps : resources::kSecrets;
-  const Ref at = kind.in(helm_target_namespace(view_of(*chart)));
+  const Ref& collection = uses_config_maps ? resources::kConfigMaps : resources::kSecrets;
+  const Ref at = collection.in(helm_target_namespace(view_of(*chart)));
   client::ListOptions options;
   options.label_selector = "owner=helm,name=" + chart->name();
   options.limit = 1;

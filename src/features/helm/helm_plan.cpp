@@ -309,10 +309,10 @@ Document<api::batchv1::Job> make_job(const api::Object& chart, const std::string
   controllers::append_canonical_json(*hash, pod.json());
   controllers::append_canonical_json(*hash, backoff_limit);
   *hash = "SHA256=" + pki::sha256_hex(*hash);
-  pod.edit().metadata().annotations().set(kHelmHash, *hash);
+  pod.edit().metadata().annotations().set(kConfigHashAnnotation, *hash);
   require_real_node(pod.edit().spec());
   auto job = owned_object<api::batchv1::Job>(chart, name);
-  job.edit().metadata().annotations().set(kHelmHash, *hash);
+  job.edit().metadata().annotations().set(kConfigHashAnnotation, *hash);
   job.edit().spec().set_backoff_limit(backoff_limit.as_int(1000)).set_template(std::move(pod));
   return job;
 }

@@ -20,7 +20,7 @@ using api::helmv1::HelmChartConfig;
 
 inline HelmChart view_of(const api::Object& chart) { return HelmChart(chart.root()); }
 
-inline constexpr const char* kHelmHash = "helmcharts.helm.cattle.io/configHash";
+inline constexpr const char* kConfigHashAnnotation = "helmcharts.helm.cattle.io/configHash";
 inline constexpr const char* kHelmChartLabel = "helmcharts.helm.cattle.io/chart";
 
 // Secrets that spec.valuesSecrets of the chart and of its config name, if they exist.

@@ -435,9 +435,10 @@ std::vector<RestoreStep> plan_restore(const std::vector<ResourceObject>& earlier
   std::stable_sort(updates.begin(), updates.end(), by_rank);
   std::stable_sort(removals.begin(), removals.end(),
                    [&](const RestoreStep& a, const RestoreStep& b) { return by_rank(b, a); });
-  std::move(updates.begin(), updates.end(), std::back_inserter(creates));
-  std::move(removals.begin(), removals.end(), std::back_inserter(creates));
-  return creates;
+  std::vector<RestoreStep> steps = std::move(creates);
+  std::move(updates.begin(), updates.end(), std::back_inserter(steps));
+  std::move(removals.begin(), removals.end(), std::back_inserter(steps));
+  return steps;
 }
 
 void postpone_limits(std::vector<RestoreStep>& steps) {

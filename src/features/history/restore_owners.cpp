@@ -26,22 +26,22 @@ void rename_managed_owner(api::Value& object, const std::string& from, const std
   }
 }
 
-// Adds the reference `earlier_reference` to `object`, with the UID that the owner has now. Returns
+// Adds `earlier_reference` to `object`, with the UID that the owner has now. Returns
 // a line for the report, or "" if the reference is there.
 Task<Result<std::string>> add_owner(Session* s, const ResourceObject* earlier,
                                     OwnerReference earlier_reference, api::Value* object) {
-  const api::Resource* kind = kubectl::resource_of(*s, earlier_reference.json());
+  const api::Resource* resource = kubectl::resource_of(*s, earlier_reference.json());
   api::Value owner;
-  if (kind != nullptr) {
-    const NamedResource named{kind, earlier_reference.name(),
+  if (resource != nullptr) {
+    const NamedResource named{resource, earlier_reference.name(),
                               api::object_meta(earlier->object).namespace_()};
     std::string path = client::path_of(s->ref_of(named));
     SKIFF_CO_TRY(owner, co_await read_document(s, std::move(path)));
   }
   const std::string name =
       display_name(*earlier->resource, api::object_meta(earlier->object).name());
-  const std::string owner_name = kind != nullptr
-                                     ? display_name(*kind, earlier_reference.name())
+  const std::string owner_name = resource != nullptr
+                                     ? display_name(*resource, earlier_reference.name())
                                      : earlier_reference.kind() + " " + earlier_reference.name();
   const std::string uid = api::object_meta(owner).uid();
   bool other_controller = false;

@@ -13,8 +13,8 @@ std::string qualified_plural(const api::Resource& r) {
 }
 
 // One version of each resource of `scope`.
-Task<Result<std::vector<const api::Resource*>>> restorable_kinds(Session* s, UndoScope scope,
-                                                                 std::string* warnings) {
+Task<Result<std::vector<const api::Resource*>>> restorable_resources(Session* s, UndoScope scope,
+                                                                     std::string* warnings) {
   SKIFF_CO_CHECK(co_await discover_kinds(s));
   auto reading = read_document(s, kCrdsPath);
   const Result<api::Value> crds = co_await std::move(reading);
@@ -30,9 +30,9 @@ Task<Result<std::vector<const api::Resource*>>> restorable_kinds(Session* s, Und
            r.group == r.storage_group && r.version == r.storage_version &&
            seen.insert(qualified_plural(r)).second;
   };
-  std::vector<const api::Resource*> kinds;
+  std::vector<const api::Resource*> restorable;
   for (const api::Resource& r : api::resources()) {
-    if (is_restorable(r)) kinds.push_back(&r);
+    if (is_restorable(r)) restorable.push_back(&r);
   }
   for (const api::Resource& r : s->discovered_kinds) {
     if (!crds || !is_restorable(r)) continue;
@@ -40,12 +40,12 @@ Task<Result<std::vector<const api::Resource*>>> restorable_kinds(Session* s, Und
     const auto defines = [&](api::ObjectView crd) { return crd.name() == name; };
     if (std::ranges::any_of(api::apiextensionsv1::CustomResourceDefinitionList(*crds).items(),
                             defines)) {
-      kinds.push_back(&r);
+      restorable.push_back(&r);
     } else {
       *warnings += "warning: " + name + " are not restored: an aggregated API has no history\n";
     }
   }
-  co_return kinds;
+  co_return restorable;
 }
 
 }  // namespace
@@ -64,22 +64,22 @@ std::string exact_revision_query(std::int64_t revision) {
 
 Task<Result<ObjectSet>> read_objects(Session* s, UndoScope scope, std::int64_t revision) {
   ObjectSet out;
-  SKIFF_CO_TRY(const auto kinds, co_await restorable_kinds(s, scope, &out.warnings));
-  for (const api::Resource* kind : kinds) {
-    client::Ref ref = s->ref_of(*kind);
+  SKIFF_CO_TRY(const auto restorable, co_await restorable_resources(s, scope, &out.warnings));
+  for (const api::Resource* resource : restorable) {
+    client::Ref ref = s->ref_of(*resource);
     if (scope == UndoScope::everything) ref.ns.clear();
     std::string path = client::path_of(ref);
     if (revision > 0) path += exact_revision_query(revision);
     const Result<api::Value> list = co_await read_document(s, std::move(path));
     if (!list) {
-      out.unreadable.push_back(qualified_plural(*kind));
+      out.unreadable.push_back(qualified_plural(*resource));
       if (!out.error) out.error = list.error();
       continue;
     }
     for (const auto item : api::metav1::PartialObjectMetadataList(*list).items()) {
-      ResourceObject d{kind, item.json()};
+      ResourceObject d{resource, item.json()};
       const auto type = api::edit<api::metav1::TypeMeta>(d.object);
-      type.set_api_version(api::metav1::TypeMeta(*list).api_version()).set_kind(kind->kind);
+      type.set_api_version(api::metav1::TypeMeta(*list).api_version()).set_kind(resource->kind);
       out.objects.push_back(std::move(d));
     }
   }

@@ -48,9 +48,9 @@ EgressProxy::EgressProxy(Env env, const InitClient& init_client, const PortForwa
                          std::uint16_t registry_port)
     : env_(env),
       forwarder_(forwarder),
-      connections_(env.executor, tcp::v4(), init_client.egress_listener()),
-      tcp_queries_(env.executor, tcp::v4(), init_client.dns_tcp_listener()),
-      udp_queries_(env.executor, udp::v4(), init_client.dns_udp_socket()),
+      egress_listener_(env.executor, tcp::v4(), init_client.egress_listener()),
+      dns_tcp_listener_(env.executor, tcp::v4(), init_client.dns_tcp_listener()),
+      dns_udp_socket_(env.executor, udp::v4(), init_client.dns_udp_socket()),
       gate_(env.executor, init_client.syn_socket()),
       registry_port_(registry_port),
       handshake_shares_(kMaxHandshakes, Shares::WhenLargest::replace_oldest),
@@ -62,8 +62,8 @@ EgressProxy::~EgressProxy() = default;
 void EgressProxy::start() {
   tasks_.spawn("handshakes", receive_syns());
   tasks_.spawn("expired handshakes", expire_handshakes());
-  tasks_.spawn("connections out", accept(&connections_, false));
-  tasks_.spawn("DNS over TCP", accept(&tcp_queries_, true));
+  tasks_.spawn("connections out", accept(&egress_listener_, false));
+  tasks_.spawn("DNS over TCP", accept(&dns_tcp_listener_, true));
   tasks_.spawn("DNS over UDP", serve_dns());
 }
 
@@ -209,12 +209,12 @@ Task<void> EgressProxy::serve_dns() {
   for (;;) {
     udp::endpoint from;
     boost::system::error_code ec;
-    const std::size_t n = co_await udp_queries_.async_receive_from(
+    const std::size_t n = co_await dns_udp_socket_.async_receive_from(
         asio::buffer(buffer), from, asio::redirect_error(asio::use_awaitable, ec));
     if (ec == asio::error::operation_aborted) co_return;
     if (ec) continue;
     if (const auto answer = names_.answer(std::string_view(buffer).substr(0, n))) {
-      udp_queries_.send_to(asio::buffer(*answer), from, 0, ec);
+      dns_udp_socket_.send_to(asio::buffer(*answer), from, 0, ec);
       continue;
     }
     Shares::Lease lease = query_shares_.acquire(from.address().to_string());
@@ -232,7 +232,7 @@ Task<void> EgressProxy::forward_query(std::string query, udp::endpoint from, Sha
     socket.connect(to, ec);
     if (!ec) socket.send(asio::buffer(query), 0, ec);
     if (ec) continue;
-    auto response = [](udp::socket* s) -> Task<std::string> {
+    auto receive_response = [](udp::socket* s) -> Task<std::string> {
       std::string text(64 * 1024, '\0');
       boost::system::error_code failed;
       const std::size_t n = co_await s->async_receive(
@@ -240,13 +240,13 @@ Task<void> EgressProxy::forward_query(std::string query, udp::endpoint from, Sha
       text.resize(failed ? 0 : n);
       co_return text;
     };
-    Task<std::string> waiting = response(&socket);
+    Task<std::string> waiting = receive_response(&socket);
     Task<void> deadline = race(env_.clock->sleep_for(kTimeout), lease.revoked());
     const auto text = co_await race_for(std::move(waiting), std::move(deadline));
     if (!lease) co_return;
     if (!text || text->empty()) continue;
     const std::string translated = HostNames::translate(*text);
-    udp_queries_.send_to(asio::buffer(translated), from, 0, ec);
+    dns_udp_socket_.send_to(asio::buffer(translated), from, 0, ec);
     co_return;
   }
 }

@@ -49,9 +49,9 @@ class EgressProxy {
   const PortForwarder& forwarder_;
   HostNames names_;
   bool stopping_ = false;
-  asio::ip::tcp::acceptor connections_;
-  asio::ip::tcp::acceptor tcp_queries_;
-  asio::ip::udp::socket udp_queries_;
+  asio::ip::tcp::acceptor egress_listener_;
+  asio::ip::tcp::acceptor dns_tcp_listener_;
+  asio::ip::udp::socket dns_udp_socket_;
   SynGate gate_;
   std::uint16_t registry_port_;
   std::vector<std::string> registry_aliases_;

@@ -82,8 +82,9 @@ std::optional<std::string> HostNames::answer(std::string_view query) {
   const std::optional<std::string> name = dns::queried_name(query);
   if (!name) return std::nullopt;
   std::error_code ec;
-  if (const auto now = std::filesystem::last_write_time(kHostsFile, ec); now != hosts_modified_) {
-    hosts_modified_ = now;
+  if (const auto modified = std::filesystem::last_write_time(kHostsFile, ec);
+      modified != hosts_modified_) {
+    hosts_modified_ = modified;
     hosts_ = read_hosts_file();
   }
   if (const auto found = addresses_of(*name); !found.empty())

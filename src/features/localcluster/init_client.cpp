@@ -13,14 +13,14 @@ InitClient::InitClient(Env env, InitProcess init,
       init_(init),
       on_exit_(std::move(on_exit)),
       control_(env.executor, init.control),
-      sockets_(env.executor, 1024),
+      tcp_sockets_(env.executor, 1024),
       udp_sockets_(env.executor, 1024) {}
 
 // Killing PID 1 kills its whole namespace, and waitpid() returns once all have exited.
 InitClient::~InitClient() {
   ::kill(init_.pid, SIGKILL);
   ::waitpid(init_.pid, nullptr, 0);
-  while (const auto fd = sockets_.try_pop()) ::close(*fd);
+  while (const auto fd = tcp_sockets_.try_pop()) ::close(*fd);
   while (const auto fd = udp_sockets_.try_pop()) ::close(*fd);
 }
 
@@ -43,14 +43,14 @@ Task<void> InitClient::read_messages() {
     co_await control_.async_wait(asio::posix::stream_descriptor::wait_read, asio::use_awaitable);
     const auto message = receive_init_message(init_.control);
     if (!message) {
-      sockets_.close();
+      tcp_sockets_.close();
       udp_sockets_.close();
       on_exit_("");
       co_return;
     }
     if (message->fields.size() == 2 && message->fields[0] == "ended") on_exit_(message->fields[1]);
     for (const int fd : message->descriptors) {
-      Channel<int>& waiting = message->fields.back() == "udp" ? udp_sockets_ : sockets_;
+      Channel<int>& waiting = message->fields.back() == "udp" ? udp_sockets_ : tcp_sockets_;
       if (!waiting.try_push(fd)) ::close(fd);
     }
   }
@@ -59,7 +59,7 @@ Task<void> InitClient::read_messages() {
 Task<Result<TcpSocket>> InitClient::connect(std::string address, std::uint16_t port) {
   const InitMessage socket_request{{"socket", "tcp"}, {}};
   SKIFF_CO_CHECK(send_init_message(init_.control, socket_request));
-  const auto fd = co_await sockets_.pop();
+  const auto fd = co_await tcp_sockets_.pop();
   if (!fd) co_return Error{Code::unavailable, "the cluster has stopped"};
   TcpSocket socket(env_.executor, asio::ip::tcp::v4(), *fd);
   const asio::ip::tcp::endpoint to(asio::ip::make_address(address), port);

@@ -47,7 +47,7 @@ class InitClient {
   InitProcess init_;
   std::function<void(const std::string& name)> on_exit_;
   asio::posix::stream_descriptor control_;
-  Channel<int> sockets_;
+  Channel<int> tcp_sockets_;
   Channel<int> udp_sockets_;
   std::vector<int> listeners_ = {-1, -1, -1, -1};
 };

@@ -55,8 +55,8 @@ Result<void> configure_network(const MachineStart& start) {
     return errno_error(-r, "failed to bring up the loopback interface");
   SKIFF_TRY(auto route, netlink::Route::open());
   SKIFF_TRY(const auto eth0, route.link("eth0"));
-  const Prefix machines = *Prefix::parse(kBridgeNetwork);
-  const Prefix address{*IpAddress::parse(machine_address(start.number)), machines.length};
+  const Prefix bridge_network = *Prefix::parse(kBridgeNetwork);
+  const Prefix address{*IpAddress::parse(machine_address(start.number)), bridge_network.length};
   SKIFF_CHECK(route.add_address(eth0.index, address));
   netlink::LinkChange up;
   up.up = true;

@@ -17,7 +17,7 @@ struct MachineStart {
 };
 
 // Sets up mounts, host name and network, then runs the command and starts it again should it crash.
-// Returns the exit code of a command that ends by itself, or that cannot even start. SIGTERM
+// Returns 0 after a clean exit or a shutdown, and 1 if the command fails to start. SIGTERM
 // starts a graceful node shutdown.
 int run_machine(const MachineStart& start);
 

@@ -327,8 +327,8 @@ bool wait_for_start(int start_pipe) {
 }  // namespace
 
 std::string machine_address(int number) {
-  const Prefix machines = *Prefix::parse(kBridgeNetwork);
-  return IpAddress::v4(machines.address.v4_value() + static_cast<std::uint32_t>(number))
+  const Prefix bridge_network = *Prefix::parse(kBridgeNetwork);
+  return IpAddress::v4(bridge_network.address.v4_value() + static_cast<std::uint32_t>(number))
       .to_string();
 }
 

@@ -205,14 +205,14 @@ Result<void> use_cluster_dns(const cli::LocalCluster& cluster) {
       options.nameservers.empty() ? options.cluster_dns() : options.nameservers;
   if (servers.empty()) return unavailable("the cluster's DNS is disabled");
   const std::string& domain = options.cluster_domain;
-  std::string resolver = "search default.svc." + domain + " svc." + domain + " " + domain;
-  for (const std::string& host_domain : host_search_domains()) resolver += " " + host_domain;
-  resolver += "\noptions ndots:5\n";
+  std::string resolv_conf = "search default.svc." + domain + " svc." + domain + " " + domain;
+  for (const std::string& host_domain : host_search_domains()) resolv_conf += " " + host_domain;
+  resolv_conf += "\noptions ndots:5\n";
   for (const auto& server : split_nonempty<std::string>(servers, ","))
-    resolver += "nameserver " + server + "\n";
+    resolv_conf += "nameserver " + server + "\n";
   if (::unshare(CLONE_NEWNS) != 0 || ::mount("none", "/", nullptr, MS_REC | MS_SLAVE, nullptr) != 0)
     return errno_error(errno, "failed to create a mount namespace");
-  SKIFF_CHECK(mount_text_over(cluster, "/etc/resolv.conf", resolver));
+  SKIFF_CHECK(mount_text_over(cluster, "/etc/resolv.conf", resolv_conf));
   // systemd-resolved and mDNS would answer from outside the cluster.
   const Result<std::string> sources = files::read("/etc/nsswitch.conf");
   if (!sources) return {};

@@ -45,7 +45,7 @@ Result<pid_t> find_machine(const cli::LocalCluster& cluster, const std::string& 
 // running.
 Result<void> power_off(const cli::LocalCluster& cluster, const std::string& node);
 
-// Fails if no TCP listener can be opened on `port` of the IPv4 `address`. The message has a remedy.
+// Fails if no TCP listener can be opened on `port` of the IPv4 `address`.
 Result<void> check_port(const std::string& address, std::int64_t port);
 
 }  // namespace skiff::localcluster

@@ -99,14 +99,14 @@ Result<void> PortForwarder::open_api_port(const cli::LocalClusterSettings& setti
     listeners_.emplace(api, *local);
   }
   listeners_.emplace(api, listener);
-  plans_[""].plan[api] = target;
+  owners_[""].plan[api] = target;
   return {};
 }
 
 Result<void> PortForwarder::start(const cli::LocalClusterSettings& settings,
                                   std::string service_proxy_address) {
   service_proxy_address_ = std::move(service_proxy_address);
-  PortPlan& fixed = plans_[""].plan;
+  PortPlan& fixed = owners_[""].plan;
   for (const std::string& text : settings.publish) {
     SKIFF_TRY(const cli::PublishedPort published, cli::PublishedPort::parse(text));
     const ClusterPort port{published.cluster, published.udp};
@@ -120,13 +120,13 @@ Result<void> PortForwarder::start(const cli::LocalClusterSettings& settings,
   SKIFF_TRY(const process::ServerOptions options,
             process::parse_server_options(settings.server_flags));
   const std::string ingress_ports = process::server_flag_value(options, "ingress-ports");
-  ingress_ = !ingress_ports.empty() && !options.disabled("ingress");
+  ingress_enabled_ = !ingress_ports.empty() && !options.disabled("ingress");
   std::string_view rest = ingress_ports;
   for (const char* name : {"http", "https"}) {
     const std::uint16_t port = parse_integer<std::uint16_t>(next_token(rest, ',')).value_or(0);
     const PortTarget target{PortTarget::Kind::ingress, std::string("ingress:") + name,
                             machine_address(1), port};
-    if (ingress_) add_target(fixed, {port, false}, target);
+    if (ingress_enabled_) add_target(fixed, {port, false}, target);
     ingress_ports_[name] = port;
   }
   reconcile();
@@ -193,7 +193,7 @@ void PortForwarder::watch(client::Client& client, std::int64_t nodes) {
     tasks_.spawn("port events", repeat_events());
     add_informer(client, client::resources::kServices, "", ports_of_service);
     const client::Ref gateways{"gateway.networking.k8s.io", "v1", "gateways"};
-    if (ingress_) add_informer(client, gateways, "", ports_of_gateway);
+    if (ingress_enabled_) add_informer(client, gateways, "", ports_of_gateway);
   }
   // One watch per node leaves out the pods of simulated nodes, which can be very many.
   while (watched_nodes_ < nodes) {
@@ -212,12 +212,12 @@ void PortForwarder::add_informer(client::Client& client, client::Ref ref,
       [this, ports_of](const client::ObjectPtr& previous, const client::ObjectPtr& current) {
         PortOwner before;
         if (previous) {
-          if (auto entry = plans_.extract(previous->uid())) before = std::move(entry.mapped());
+          if (auto entry = owners_.extract(previous->uid())) before = std::move(entry.mapped());
         }
         const PortPlan now = current ? ports_of(current->root()) : PortPlan();
         const bool same = previous && current && previous->uid() == current->uid();
         if (!same) before.announced.clear();
-        if (!now.empty()) plans_[current->uid()] = {now, current, std::move(before.announced)};
+        if (!now.empty()) owners_[current->uid()] = {now, current, std::move(before.announced)};
         if ((now != before.plan || (!same && !now.empty())) && !stopping_) reconcile();
       });
   informer->start(tasks_);
@@ -226,7 +226,7 @@ void PortForwarder::add_informer(client::Client& client, client::Ref ref,
 
 void PortForwarder::reconcile() {
   PortPlan wanted;
-  for (const auto& [uid, owner] : plans_) {
+  for (const auto& [uid, owner] : owners_) {
     for (const auto& [port, target] : owner.plan) add_target(wanted, port, target);
   }
   std::erase_if(listeners_, [&](const auto& entry) {
@@ -248,7 +248,7 @@ void PortForwarder::reconcile() {
 }
 
 void PortForwarder::record_events() {
-  for (auto& [uid, owner] : plans_) {
+  for (auto& [uid, owner] : owners_) {
     if (!owner.object) continue;
     auto earlier = std::exchange(owner.announced, {});
     for (const auto& [port, target] : owner.plan) {
@@ -273,7 +273,7 @@ void PortForwarder::record_events() {
 Task<void> PortForwarder::repeat_events() {
   while (!stopping_) {
     co_await env_.clock->sleep_for(kEventInterval);
-    for (auto& [uid, owner] : plans_) owner.announced.clear();
+    for (auto& [uid, owner] : owners_) owner.announced.clear();
     record_events();
   }
 }
@@ -306,15 +306,15 @@ Task<void> PortForwarder::annotate_node(client::Client* client) {
   client::WriteOptions options;
   options.field_manager = "skiff-supervisor";
   for (Backoff backoff(20ms, 2s); !stopping_;) {
-    const api::Value ports = node_annotations();
-    if (ports == annotated_) {
+    const api::Value annotations = node_annotations();
+    if (annotations == annotated_) {
       co_await changed_.wait();
       continue;
     }
     api::Document<api::corev1::Node> patch;
-    patch.edit().metadata().set_annotations(api::MapView<std::string>(ports));
+    patch.edit().metadata().set_annotations(api::MapView<std::string>(annotations));
     const auto patched = co_await client->patch(node, api::PatchType::merge, patch.json(), options);
-    if (patched) annotated_ = ports;
+    if (patched) annotated_ = annotations;
     if (patched) continue;
     co_await env_.clock->sleep_for(backoff.next());  // the node may not have registered yet
   }

@@ -71,9 +71,9 @@ class PortForwarder {
   std::string file_;
   std::string service_proxy_address_;
   bool stopping_ = false;
-  bool ingress_ = false;
+  bool ingress_enabled_ = false;
   std::int64_t watched_nodes_ = 0;
-  std::map<std::string, PortOwner> plans_;  // by object UID; "" for those from the settings
+  std::map<std::string, PortOwner> owners_;  // by object UID; "" for those from the settings
   std::multimap<ClusterPort, ListenerPtr> listeners_;
   std::vector<std::unique_ptr<client::Informer>> informers_;
   std::map<std::string, std::uint16_t> ingress_ports_;  // "http" and "https", in the cluster

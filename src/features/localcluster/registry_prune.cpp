@@ -59,7 +59,7 @@ Result<std::int64_t> prune_registry(const std::string& directory, const Registry
     if (prune.keep_tagged) roots.insert(tags[file]);
   }
   SKIFF_TRY(const BlobNames kept, reachable_blobs(directory, manifests, roots));
-  SKIFF_TRY(const BlobNames named, reachable_blobs(directory, manifests, manifests));
+  SKIFF_TRY(const BlobNames referenced, reachable_blobs(directory, manifests, manifests));
   // In this order, an interruption leaves no tag or manifest without its content.
   std::vector<std::string> paths;
   for (const auto& [file, manifest] : tags) {
@@ -72,7 +72,7 @@ Result<std::int64_t> prune_registry(const std::string& directory, const Registry
     ++count;
   }
   for (const std::string& name : blobs) {
-    if (named.contains(name) && !kept.contains(name)) paths.push_back("/blobs/" + name);
+    if (referenced.contains(name) && !kept.contains(name)) paths.push_back("/blobs/" + name);
   }
   for (const std::string& path : paths) {
     std::error_code ec;

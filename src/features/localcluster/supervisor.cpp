@@ -59,12 +59,12 @@ Result<std::unique_ptr<sys::Cgroups>> open_cgroups(const cli::LocalCluster& clus
 }
 
 // Creates `group`, and returns the files to which a machine writes "0" to join it.
-Result<std::vector<std::string>> create_node_cgroup(sys::Cgroups* groups,
+Result<std::vector<std::string>> create_node_cgroup(sys::Cgroups* cgroups,
                                                     const std::string& group) {
   std::vector<std::string> files;
-  if (groups == nullptr) return files;
-  SKIFF_CHECK(groups->create(group));
-  const sys::CgroupEntry entry = groups->entry(group);
+  if (cgroups == nullptr) return files;
+  SKIFF_CHECK(cgroups->create(group));
+  const sys::CgroupEntry entry = cgroups->entry(group);
   files = entry.task_files;
   if (!entry.unified_directory.empty()) files.push_back(entry.unified_directory + "/cgroup.procs");
   return files;
@@ -85,12 +85,12 @@ Result<std::string> install_program(const cli::LocalCluster& cluster, const std:
 class Supervisor {
  public:
   Supervisor(asio::io_context& io, cli::LocalCluster cluster, cli::LocalClusterSettings settings,
-             PortChoice choice, std::string program, InitProcess init, sys::Cgroups* groups)
+             PortChoice choice, std::string program, InitProcess init, sys::Cgroups* cgroups)
       : cluster_(std::move(cluster)),
         settings_(std::move(settings)),
         choice_(std::move(choice)),
         program_(std::move(program)),
-        groups_(groups),
+        cgroups_(cgroups),
         blocking_(1),
         env_{io.get_executor(), &clock_, &random_, &metrics_, &blocking_},
         init_client_(env_, init, [this](const std::string& name) { on_machine_exit(name); }),
@@ -195,15 +195,15 @@ class Supervisor {
 
   Result<void> start_machine(int number, const std::vector<std::string>& flags) {
     const std::string name = cli::node_name(number);
-    SKIFF_TRY(const auto groups, create_node_cgroup(groups_, name));
+    SKIFF_TRY(const auto cgroup_files, create_node_cgroup(cgroups_, name));
     if (const NodeSize size = size_of_node(settings_, number);
-        groups_ != nullptr && !size.empty()) {
-      SKIFF_CHECK(groups_->set_limits(name, node_limits(size, groups_->layout())));
+        cgroups_ != nullptr && !size.empty()) {
+      SKIFF_CHECK(cgroups_->set_limits(name, node_limits(size, cgroups_->layout())));
     }
     SKIFF_TRY(const std::string config,
               write_node_config(cluster_, settings_, number, logins_.token()));
     std::vector<std::string> fields = {std::to_string(number), name, cluster_.directory()};
-    fields.insert(fields.end(), groups.begin(), groups.end());
+    fields.insert(fields.end(), cgroup_files.begin(), cgroup_files.end());
     fields.emplace_back("");
     fields.insert(fields.end(), {program_, number == 1 ? "server" : "agent", "--data-dir",
                                  cluster_.file(name), "--node-name", name, "--config", config});
@@ -339,7 +339,7 @@ class Supervisor {
   cli::LocalClusterSettings settings_;
   PortChoice choice_;
   std::string program_;
-  sys::Cgroups* groups_;
+  sys::Cgroups* cgroups_;
   RealClock clock_;
   SystemRandom random_;
   metrics::Registry metrics_;
@@ -367,18 +367,18 @@ Result<int> run_supervisor(const cli::LocalCluster& cluster, const std::string& 
   SKIFF_CHECK(cluster.acquire_lock());
   SKIFF_TRY(const std::string program, install_program(cluster, executable));
   SKIFF_TRY(const cli::LocalClusterSettings settings, cluster.settings());
-  SKIFF_TRY(const auto groups, open_cgroups(cluster));
+  SKIFF_TRY(const auto cgroups, open_cgroups(cluster));
   // This forks, so it must precede the first thread.
   SKIFF_TRY(const InitProcess init, start_init(find_id_mappings()));
   int exit_code = 0;
   {
     asio::io_context io(1);
-    Supervisor supervisor(io, cluster, settings, choice, program, init, groups.get());
+    Supervisor supervisor(io, cluster, settings, choice, program, init, cgroups.get());
     run_to_completion(io, supervisor.run(&exit_code));
   }  // all processes in the namespaces have exited
-  if (groups) {
-    Result<void> removed = groups->kill("");
-    if (removed) removed = groups->remove("");
+  if (cgroups) {
+    Result<void> removed = cgroups->kill("");
+    if (removed) removed = cgroups->remove("");
     if (!removed) log::warn("up", "failed to remove cgroups", {{"error", removed.error()}});
   }
   return exit_code;

@@ -78,7 +78,7 @@ Result<UniqueFd> open_syn_socket(const char* interface) {
 }
 
 Task<SynGate::Syn> SynGate::next() {
-  const netlink::Prefix machines = *netlink::Prefix::parse(kBridgeNetwork);
+  const netlink::Prefix bridge_network = *netlink::Prefix::parse(kBridgeNetwork);
   for (;;) {
     Syn syn;
     syn.packet.resize(128);
@@ -93,7 +93,7 @@ Task<SynGate::Syn> SynGate::next() {
     const SegmentHeaders h = headers_of(syn.packet);
     const std::size_t length = sizeof h.ip + std::size_t{h.tcp.doff} * 4;
     if (length < sizeof h || length > static_cast<std::size_t>(n)) continue;
-    if (machines.contains(netlink::IpAddress::v4(ntohl(h.ip.daddr)))) continue;
+    if (bridge_network.contains(netlink::IpAddress::v4(ntohl(h.ip.daddr)))) continue;
     syn.packet.resize(length);  // the client sends TCP Fast Open data again
     syn.from = {asio::ip::address_v4(ntohl(h.ip.saddr)), ntohs(h.tcp.source)};
     syn.to = {asio::ip::address_v4(ntohl(h.ip.daddr)), ntohs(h.tcp.dest)};

@@ -372,9 +372,9 @@ constexpr std::string_view kForeignCommandNames[] = {
     "profile",    "registry", "service",  "ssh",        "tunnel",  "unpause"};
 constexpr std::size_t kToolNameCount = 3;
 
-int print_translation(std::size_t word, std::vector<std::string> words) {
-  const std::string name(kForeignCommandNames[word]);
-  if (word >= kToolNameCount) words.insert(words.begin(), name);
+int print_translation(std::size_t index, std::vector<std::string> words) {
+  const std::string name(kForeignCommandNames[index]);
+  if (index >= kToolNameCount) words.insert(words.begin(), name);
   std::string text = "skiff --help lists the commands";
   if (auto found = parse_foreign_command(words)) {
     text = translate_arguments(found->first, std::move(found->second));
@@ -385,15 +385,15 @@ int print_translation(std::size_t word, std::vector<std::string> words) {
   return 1;
 }
 
-template <std::size_t Word>
+template <std::size_t Index>
 int foreign_command_main(std::vector<std::string> args) {
-  return print_translation(Word, std::move(args));
+  return print_translation(Index, std::move(args));
 }
 
-template <std::size_t... Words>
-std::vector<Feature::Command> make_foreign_commands(std::index_sequence<Words...>) {
-  return {
-      Feature::Command{std::string(kForeignCommandNames[Words]), foreign_command_main<Words>}...};
+template <std::size_t... Indexes>
+std::vector<Feature::Command> make_foreign_commands(std::index_sequence<Indexes...>) {
+  return {Feature::Command{std::string(kForeignCommandNames[Indexes]),
+                           foreign_command_main<Indexes>}...};
 }
 
 }  // namespace

@@ -150,12 +150,12 @@ std::string removed_node_with_data(const cli::LocalCluster& cluster, std::int64_
                                    api::corev1::PersistentVolume object) {
   const std::string& owner = object.labels()[wellknown::local_path::kNode];
   if (cli::node_number(owner) > nodes) return owner;
-  const auto volume = object.spec();
-  const auto terms = volume.node_affinity().required().node_selector_terms();
+  const auto spec = object.spec();
+  const auto terms = spec.node_affinity().required().node_selector_terms();
   const std::string& named = terms[0].match_expressions()[0].values()[0];
   if (cli::node_number(named) > nodes) return named;
   // Other volumes are wherever their pods have run.
-  const std::string& path = wellknown::volume_path(volume);
+  const std::string& path = wellknown::volume_path(spec);
   for (std::int64_t number = nodes + 1; !path.empty() && number <= kMaxMachines; ++number) {
     std::error_code ec;
     const bool empty = fs::is_empty(cluster.file(cli::node_name(number)) + "/root/" + path, ec);

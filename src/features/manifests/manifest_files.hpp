@@ -22,7 +22,7 @@ struct ManifestFile {
 struct ManifestFiles {
   std::vector<ManifestFile> files;       // by path
   std::vector<std::string> directories;  // those that exist, with all below them
-  std::vector<std::string> skipped;      // files disabled by a FILE.skip
+  std::vector<std::string> skipped;      // Addon names of the files that have a FILE.skip
   bool has_links = false;                // symlink targets can change without a notification
 };
 

@@ -16,7 +16,7 @@ using api::Value;
 using api::k3sv1::Addon;
 
 constexpr const char* kManager = "skiff-manifests";
-constexpr const char* kPrune = "skiff.io/prune";
+constexpr const char* kPruneAnnotation = "skiff.io/prune";
 constexpr const char* kNamespace = "kube-system";
 const client::Ref kAddons{"k3s.cattle.io", "v1", "addons", kNamespace};
 
@@ -73,7 +73,7 @@ bool is_applied_by_us(const registry::ItemPtr& item) {
   return found;
 }
 
-std::string names_of(const std::vector<ManifestObject>& objects) {
+std::string summarize_objects(const std::vector<ManifestObject>& objects) {
   const std::size_t more = objects.size() - 1;
   return objects.front().to_string() + (more == 0 ? "" : " and " + std::to_string(more) + " more");
 }
@@ -303,7 +303,8 @@ Task<Result<void>> ManifestController::sync_file(const ManifestFile* file) {
   const bool applied = outcome.reason.empty();
   if (applied && !outcome.removed.empty()) {
     outcome.message += outcome.message.empty() ? "" : "; ";
-    outcome.message += "removed from the file but not deleted: " + names_of(outcome.removed);
+    outcome.message +=
+        "removed from the file but not deleted: " + summarize_objects(outcome.removed);
   }
   SKIFF_CO_CHECK(co_await update_addon(file, std::move(outcome)));
   version.done = applied;  // another manifest or a user may fix a failure
@@ -414,7 +415,7 @@ Task<Result<bool>> ManifestController::prune(ManifestObject object) {
   SKIFF_CO_TRY(const registry::ItemPtr item, co_await fetch(object));
   if (!item || !is_applied_by_us(item)) co_return false;
   const ObjectPtr present = registry::object_of(item);
-  if (present->annotations()[kPrune].as_string() != "true") co_return false;
+  if (present->annotations()[kPruneAnnotation].as_string() != "true") co_return false;
   auto check = owns_storage(present->uid());
   SKIFF_CO_TRY(const bool owner, co_await std::move(check));
   if (owner) co_return false;
@@ -438,11 +439,12 @@ Task<Result<bool>> ManifestController::prune(ManifestObject object) {
 // `uid`, as it does the claims of a StatefulSet with persistentVolumeClaimRetentionPolicy Delete.
 Task<Result<bool>> ManifestController::owns_storage(std::string uid) {
   using namespace client::resources;
-  const client::Ref kinds[] = {kPersistentVolumeClaims, kPersistentVolumes, kNamespaces};
+  const client::Ref storage_resources[] = {kPersistentVolumeClaims, kPersistentVolumes,
+                                           kNamespaces};
   const client::ListOptions all;
   std::vector<ObjectPtr> dependents;
-  for (const client::Ref& kind : kinds) {
-    SKIFF_CO_TRY(const client::List list, co_await client_.list(kind, all));
+  for (const client::Ref& resource : storage_resources) {
+    SKIFF_CO_TRY(const client::List list, co_await client_.list(resource, all));
     dependents.insert(dependents.end(), list.items.begin(), list.items.end());
   }
   std::set<std::string> visited;
@@ -476,7 +478,7 @@ Task<Result<bool>> ManifestController::sync_missing_file(std::string name) {
   auto find = find_removed(std::move(objects));
   SKIFF_CO_TRY(const Objects still_present, co_await std::move(find));
   if (!still_present.empty()) {
-    outcome.message = "the file is missing; not deleted: " + names_of(still_present);
+    outcome.message = "the file is missing; not deleted: " + summarize_objects(still_present);
     SKIFF_CO_CHECK(co_await update_addon(&file, std::move(outcome)));
     co_return false;
   }

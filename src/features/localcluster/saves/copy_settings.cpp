@@ -24,7 +24,7 @@ constexpr std::string_view kPortableFlags[] = {
 // clang-format on
 
 // Copies the settings that the API's state depends on.
-void take_cluster_shape(const Settings& from, Settings& to) {
+void copy_state_settings(const Settings& from, Settings& to) {
   to.nodes = from.nodes;
   to.node_sizes = from.node_sizes;
   to.stopped_nodes = from.stopped_nodes;
@@ -64,7 +64,7 @@ CopiedSettings settings_for_clone(const Settings& original) {
 CopiedSettings portable_settings(const Settings& original) {
   CopiedSettings copy = settings_for_clone(original);
   const Settings cloned = std::exchange(copy.settings, {});
-  take_cluster_shape(cloned, copy.settings);
+  copy_state_settings(cloned, copy.settings);
   copy.settings.share_home = cli::HomeSharing::none;
   copy.settings.logins = false;
   if (!cloned.mounts.empty()) copy.omitted.emplace_back("--mounts");
@@ -75,7 +75,7 @@ CopiedSettings portable_settings(const Settings& original) {
 }
 
 Settings settings_after_reset(Settings current, const Settings& saved) {
-  take_cluster_shape(saved, current);
+  copy_state_settings(saved, current);
   return current;
 }
 

@@ -53,14 +53,14 @@ void add_current_flag(cli::Flags& flags, SaveArguments& a) {
 }
 
 // `run` returns the exit code.
-int run_save_command(const char* command, const char* usage, std::size_t names, cli::Flags& flags,
-                     SaveArguments& a, const std::vector<std::string>& args,
+int run_save_command(const char* command, const char* usage, std::size_t name_count,
+                     cli::Flags& flags, SaveArguments& a, const std::vector<std::string>& args,
                      Result<int> (*run)(const SaveArguments&)) {
   bool help = false;
   flags.add("help", &help, "", "show this help", 'h');
   const auto parse_and_run = [&]() -> Result<int> {
     SKIFF_TRY(a.names, flags.parse(args));
-    if (help || a.names.size() != names) {
+    if (help || a.names.size() != name_count) {
       std::fprintf(help ? stdout : stderr, "%s\n\nFlags:\n%s", usage, flags.help().c_str());
       return help ? 0 : 1;
     }

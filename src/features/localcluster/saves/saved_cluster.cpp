@@ -170,8 +170,8 @@ Result<PodNames> SavedCluster::restore_database(const std::string& staged,
 }
 
 Result<CarriedOver> carry_over(const cli::LocalCluster& cluster, const std::string& staged) {
-  const std::string server = cluster.file("node-1");
-  const bool keeps_keys = has_usable_keys(server + "/pki");
+  const std::string server_dir = cluster.file("node-1");
+  const bool keeps_keys = has_usable_keys(server_dir + "/pki");
   if (!keeps_keys)
     std::fputs("warning: the cluster's keys are damaged; creating new ones\n", stderr);
   const auto kept = [&](const sys::TreeEntry& entry) {
@@ -181,16 +181,16 @@ Result<CarriedOver> carry_over(const cli::LocalCluster& cluster, const std::stri
     return (is_key && keeps_keys) || outlives_reset(entry.path) ? sys::Transfer::share
                                                                 : sys::Transfer::skip;
   };
-  if (::access(server.c_str(), F_OK) == 0) {
+  if (::access(server_dir.c_str(), F_OK) == 0) {
     SKIFF_CHECK(
-        run_as_cluster_root([&] { return sys::copy_tree(server, staged + "/node-1", kept); }));
+        run_as_cluster_root([&] { return sys::copy_tree(server_dir, staged + "/node-1", kept); }));
   }
   const auto proxy = [](const sys::TreeEntry& entry) {
     return entry.path == "proxy.env" ? sys::Transfer::share : sys::Transfer::skip;
   };
   SKIFF_CHECK(sys::copy_tree(cluster.directory(), staged, proxy));
   if (!keeps_keys) return CarriedOver();
-  const auto old = with_database<backup::ClusterState>(server, {}, backup::read_database);
+  const auto old = with_database<backup::ClusterState>(server_dir, {}, backup::read_database);
   return CarriedOver{true, old ? std::optional(old->revision) : std::nullopt};
 }
 

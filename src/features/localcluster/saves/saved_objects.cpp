@@ -119,17 +119,17 @@ std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
   }
   std::vector<std::string> out;
   std::set<std::string> named;
-  const auto add = [&](const std::string& path, const std::string& user) {
+  const auto add = [&](const std::string& path, const std::string& used_by) {
     const auto overlaps = [&](const std::string& folder) {
       return is_within(path, folder) || is_within(folder, path);
     };
     if (path.empty() || is_within(path, directory) || std::ranges::none_of(shared, overlaps))
       return;
-    if (named.insert(path).second) out.push_back(path + " (" + user + ")");
+    if (named.insert(path).second) out.push_back(path + " (" + used_by + ")");
   };
-  const auto add_pod = [&](corev1::PodSpec pod, const std::string& user) {
+  const auto add_pod = [&](corev1::PodSpec pod, const std::string& used_by) {
     for (const auto volume : pod.volumes()) {
-      if (mounts_writable(pod, volume.name())) add(volume.host_path().path(), user);
+      if (mounts_writable(pod, volume.name())) add(volume.host_path().path(), used_by);
     }
   };
   backup::edit_objects<corev1::Pod>(state, [&](const api::Document<corev1::Pod>& pod) {

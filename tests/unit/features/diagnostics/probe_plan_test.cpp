@@ -38,11 +38,11 @@ TEST_CASE("a test pod probes only what its node is set up for") {
   std::vector nodes{tested_node("a", "10.42.0.2")};
   CHECK(probed(nodes, Target::api_server) == Names{"10.43.0.1:443"});
   CHECK(probed(nodes, Target::dns) == Names{"10.43.0.10:53"});
-  nodes[0].sender->has_service_proxy = false;
-  nodes[0].sender->dns_servers.clear();
+  nodes[0].first_pod->has_service_proxy = false;
+  nodes[0].first_pod->dns_servers.clear();
   CHECK(probed(nodes, Target::api_server) == Names{"192.0.2.1:6443"});
   CHECK(probed(nodes, Target::dns).empty());
-  nodes[0].sender->addresses.clear();
+  nodes[0].first_pod->addresses.clear();
   CHECK(probed(nodes, Target::api_server).empty());
 }
 
@@ -50,9 +50,9 @@ TEST_CASE("a node behind NAT reaches other pods only through WireGuard") {
   std::vector nodes{tested_node("a", "10.42.0.2"), tested_node("b", "10.42.1.2"),
                     tested_node("c", "10.42.2.2")};
   CHECK(probed(nodes, Target::remote_pods) == Names{"node b", "node c"});
-  nodes[2].receiver->behind_nat = true;
+  nodes[2].second_pod->behind_nat = true;
   CHECK(probed(nodes, Target::remote_pods) == Names{"node b"});
-  nodes[0].sender->behind_nat = true;
+  nodes[0].first_pod->behind_nat = true;
   CHECK(probed(nodes, Target::remote_pods).empty());
   for (TestedNode& node : nodes) node.uses_wireguard = true;
   CHECK(probed(nodes, Target::remote_pods) == Names{"node b"});
@@ -60,7 +60,7 @@ TEST_CASE("a node behind NAT reaches other pods only through WireGuard") {
 
 TEST_CASE("ports beyond the limit of probes are reported as untested") {
   std::vector nodes{tested_node("a", "10.42.0.2")};
-  nodes[0].sender->host_addresses = {ip("192.0.2.1")};
+  nodes[0].first_pod->host_addresses = {ip("192.0.2.1")};
   nodes[0].ingress_ports.assign(agent::kMaxProbes, {80, false, true, ""});
   const ProbePlan plan = plan_own_probes(nodes[0], {{ip("10.43.0.1"), 443}, {}});
   CHECK(agent::ProbeRequest::parse(api::to_json(plan.request.to_value())).has_value());
