@@ -98,8 +98,8 @@ class Session {
   std::string ns;
   bool failed = false;  // set by report_error()
   // The server's kinds that are not built in, and the strings that they point to. Both are set
-  // once, by discover_kinds().
-  std::vector<api::Resource> discovered_kinds;
+  // once, by discover_resources().
+  std::vector<api::Resource> discovered_resources;
   std::shared_ptr<const StringPool> discovered_strings;
 
   // Prints an error after which the command continues, and makes its exit code nonzero.
@@ -134,7 +134,7 @@ client::Ref ref_for(const Session& session, const api::Resource& resource,
                     const api::Value& object);
 
 // Runs API discovery, unless it has already succeeded in this session.
-Task<Result<void>> discover_kinds(Session* session);
+Task<Result<void>> discover_resources(Session* session);
 
 // An object that a command acts on.
 struct Target {

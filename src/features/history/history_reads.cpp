@@ -63,7 +63,7 @@ Task<Result<History>> fetch_history(Session* s, NamedResource named, HistoryPage
                               v["resource"].as_string()) == nullptr;
   };
   const bool has_custom = std::ranges::any_of(doc["changes"].items(), is_custom);
-  if (has_custom) SKIFF_CO_CHECK(co_await discover_kinds(s));
+  if (has_custom) SKIFF_CO_CHECK(co_await discover_resources(s));
   History out;
   out.revision = doc["revision"].as_int();
   out.compacted = doc["compacted"].as_int();
@@ -77,7 +77,7 @@ Task<Result<History>> fetch_history(Session* s, NamedResource named, HistoryPage
     c.verb = v["verb"].as_string();
     c.resource = api::find_resource(v["group"].as_string(), v["version"].as_string(),
                                     v["resource"].as_string());
-    for (const api::Resource& r : s->discovered_kinds) {
+    for (const api::Resource& r : s->discovered_resources) {
       const bool same = r.is(v["group"].as_string(), v["resource"].as_string());
       if (c.resource == nullptr && same) c.resource = &r;
     }

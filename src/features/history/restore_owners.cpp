@@ -98,7 +98,7 @@ Task<Result<Dependents>> find_dependents(Session* s, std::string owner_uid, Undo
 Task<Result<std::string>> restore_owners(Session* s, const ResourceObject* earlier) {
   const auto meta = api::object_meta(earlier->object);
   if (meta.owner_references().empty()) co_return std::string();
-  SKIFF_CO_CHECK(co_await discover_kinds(s));
+  SKIFF_CO_CHECK(co_await discover_resources(s));
   const NamedResource named{earlier->resource, meta.name(), meta.namespace_()};
   const client::Ref ref = s->ref_of(named);
   const std::string path = client::path_of(ref);

@@ -15,7 +15,7 @@ std::string qualified_plural(const api::Resource& r) {
 // One version of each resource of `scope`.
 Task<Result<std::vector<const api::Resource*>>> restorable_resources(Session* s, UndoScope scope,
                                                                      std::string* warnings) {
-  SKIFF_CO_CHECK(co_await discover_kinds(s));
+  SKIFF_CO_CHECK(co_await discover_resources(s));
   auto reading = read_document(s, kCrdsPath);
   const Result<api::Value> crds = co_await std::move(reading);
   if (!crds && crds.error().code != Code::forbidden) co_return crds.error();
@@ -34,7 +34,7 @@ Task<Result<std::vector<const api::Resource*>>> restorable_resources(Session* s,
   for (const api::Resource& r : api::resources()) {
     if (is_restorable(r)) restorable.push_back(&r);
   }
-  for (const api::Resource& r : s->discovered_kinds) {
+  for (const api::Resource& r : s->discovered_resources) {
     if (!crds || !is_restorable(r)) continue;
     const std::string name = qualified_plural(r);
     const auto defines = [&](api::ObjectView crd) { return crd.name() == name; };

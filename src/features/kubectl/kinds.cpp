@@ -43,9 +43,9 @@ std::uint16_t verbs_of(api::ListView<std::string> list) {
   return verbs;
 }
 
-void add_discovered_kind(Session& s, StringPool& strings, const std::string& group,
-                         const std::string& version,
-                         api::apidiscoveryv2::APIResourceDiscovery resource) {
+void add_discovered_resource(Session& s, StringPool& strings, const std::string& group,
+                             const std::string& version,
+                             api::apidiscoveryv2::APIResourceDiscovery resource) {
   Resource r;
   r.group = strings.intern(group);
   r.version = strings.intern(version);
@@ -59,7 +59,7 @@ void add_discovered_kind(Session& s, StringPool& strings, const std::string& gro
   r.verbs = verbs_of(resource.verbs());
   r.storage_group = r.group;
   r.storage_version = r.version;
-  s.discovered_kinds.push_back(r);
+  s.discovered_resources.push_back(r);
 }
 
 std::vector<std::string> known_type_names(const Session& s) {
@@ -70,7 +70,7 @@ std::vector<std::string> known_type_names(const Session& s) {
     for (const std::string_view name : r.short_names) out.emplace_back(name);
   };
   for (const Resource& r : api::resources()) add(r);
-  for (const Resource& r : s.discovered_kinds) add(r);
+  for (const Resource& r : s.discovered_resources) add(r);
   return out;
 }
 
@@ -84,7 +84,7 @@ Error with_suggestion(const Session& s, Error error) {
 
 }  // namespace
 
-Task<Result<void>> discover_kinds(Session* s) {
+Task<Result<void>> discover_resources(Session* s) {
   if (s->discovered_strings) co_return Result<void>();
   const std::string accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
   SKIFF_CO_TRY(const auto response, co_await s->get("/apis", accept));
@@ -95,7 +95,7 @@ Task<Result<void>> discover_kinds(Session* s) {
   for (const auto group : api::apidiscoveryv2::APIGroupDiscoveryList(groups).items()) {
     for (const auto version : group.versions()) {
       for (const auto resource : version.resources())
-        add_discovered_kind(*s, *strings, group.name(), version.version(), resource);
+        add_discovered_resource(*s, *strings, group.name(), version.version(), resource);
     }
   }
   co_return Result<void>();
@@ -103,11 +103,11 @@ Task<Result<void>> discover_kinds(Session* s) {
 
 Task<Result<std::vector<NamedResource>>> find_names(Session* s,
                                                     std::vector<std::string> arguments) {
-  auto names = parse_names(arguments, s->discovered_kinds);
+  auto names = parse_names(arguments, s->discovered_resources);
   const bool unknown = !names && names.error().reason == kUnknownResourceType;
   if (!unknown) co_return names;
-  SKIFF_CO_CHECK(co_await discover_kinds(s));
-  names = parse_names(arguments, s->discovered_kinds);
+  SKIFF_CO_CHECK(co_await discover_resources(s));
+  names = parse_names(arguments, s->discovered_resources);
   if (!names) co_return with_suggestion(*s, names.error());
   co_return names;
 }
@@ -127,7 +127,7 @@ Task<Result<std::vector<Value>>> find_manifests(Session* s) {
   });
   std::vector<Value> out;
   for (Value& document : documents) {
-    if (resource_of(*s, document) == nullptr) SKIFF_CO_CHECK(co_await discover_kinds(s));
+    if (resource_of(*s, document) == nullptr) SKIFF_CO_CHECK(co_await discover_resources(s));
     const Resource* resource = resource_of(*s, document);
     const api::metav1::PartialObjectMetadata object(document);
     const std::string& ns = object.ns();

@@ -1,4 +1,4 @@
-// Resolves resource names on the command line to kinds.
+// Resolves type names on the command line to resources.
 #pragma once
 
 #include "skiff/kubectl/session.hpp"

@@ -40,7 +40,8 @@ bool matches_type_name(const Resource& r, const std::string& type_name) {
          std::find(short_names.begin(), short_names.end(), name) != short_names.end();
 }
 
-const Resource* resolve_kind(const std::string& type_name, std::span<const Resource> discovered) {
+const Resource* resolve_type_name(const std::string& type_name,
+                                  std::span<const Resource> discovered) {
   const Resource* found = nullptr;
   for (const Resource& r : api::resources()) {
     if (!matches_type_name(r, type_name)) continue;
@@ -71,7 +72,7 @@ Result<void> add_resources(const std::string& list, const std::string& name,
       }
       continue;
     }
-    const Resource* r = resolve_kind(type_name, discovered);
+    const Resource* r = resolve_type_name(type_name, discovered);
     if (r == nullptr) {
       return Error{
           Code::bad_request, "the server doesn't have a resource type \"" + type_name + "\"",
@@ -203,7 +204,7 @@ const Resource* resource_of(const Session& s, const Value& object) {
   const auto gv = api::GroupVersion::parse(TypeMeta(object).api_version());
   if (!gv) return nullptr;
   const std::string& kind = TypeMeta(object).kind();
-  for (const Resource& r : s.discovered_kinds) {
+  for (const Resource& r : s.discovered_resources) {
     if (r.group == gv->group && r.version == gv->version && r.kind == kind) return &r;
   }
   return api::find_kind(gv->group, gv->version, kind);

@@ -387,15 +387,15 @@ Task<Result<int>> run_complete(Session* s) {
   if (arguments[0] == "proxy") co_return 0;
   const bool takes_pod = lists_verb("logs exec attach port-forward cp debug ", arguments[0]);
   if (arguments.size() == 1 && !takes_pod) {
-    SKIFF_CO_CHECK(co_await discover_kinds(s));
+    SKIFF_CO_CHECK(co_await discover_resources(s));
     for (const api::Resource& r : api::resources())
       std::printf("%s\n", std::string(r.plural).c_str());
-    for (const api::Resource& r : s->discovered_kinds)
+    for (const api::Resource& r : s->discovered_resources)
       std::printf("%s\n", std::string(r.plural).c_str());
     co_return 0;
   }
-  const std::string kind = takes_pod ? "pods" : arguments[1];
-  SKIFF_CO_TRY(const auto names, co_await find_name(s, kind));
+  const std::string type_name = takes_pod ? "pods" : arguments[1];
+  SKIFF_CO_TRY(const auto names, co_await find_name(s, type_name));
   const client::ListOptions all;
   SKIFF_CO_TRY(const auto list, co_await s->client.list(s->ref_of(*names[0].resource), all));
   for (const auto& object : list.items) std::printf("%s\n", object->name().c_str());

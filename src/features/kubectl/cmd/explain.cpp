@@ -155,9 +155,10 @@ Task<Result<int>> run_explain(Session* s) {
     co_return 1;
   }
   const api::Resource& r = *names->front().resource;
-  const std::string group = r.group.empty() ? "api/" : "apis/" + std::string(r.group) + "/";
-  SKIFF_CO_TRY(const auto response, co_await s->get("/openapi/v3/" + group + std::string(r.version),
-                                                    "application/json"));
+  const std::string prefix = r.group.empty() ? "api/" : "apis/" + std::string(r.group) + "/";
+  SKIFF_CO_TRY(
+      const auto response,
+      co_await s->get("/openapi/v3/" + prefix + std::string(r.version), "application/json"));
   if (response.status >= 400) co_return client::error_from_response(response.status, response.body);
   SKIFF_CO_TRY(const Value document, api::parse_json(response.body, {1U << 28U, 1000}));
   const Explainer explainer(document);

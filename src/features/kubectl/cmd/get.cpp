@@ -92,11 +92,11 @@ bool natural_less(const Value& a, const Value& b) {
   if (a.is_number() && b.is_number()) return a.as_double() < b.as_double();
   const std::string x = a.is_string() ? a.as_string() : a.is_null() ? "" : api::to_json(a);
   const std::string y = b.is_string() ? b.as_string() : b.is_null() ? "" : api::to_json(b);
-  const auto digit = [](char c) { return c >= '0' && c <= '9'; };
+  const auto is_digit = [](char c) { return c >= '0' && c <= '9'; };
   std::size_t i = 0;
   std::size_t j = 0;
   while (i < x.size() && j < y.size()) {
-    if (!digit(x[i]) || !digit(y[j])) {
+    if (!is_digit(x[i]) || !is_digit(y[j])) {
       if (x[i] != y[j]) return x[i] < y[j];
       ++i;
       ++j;
@@ -106,8 +106,8 @@ bool natural_less(const Value& a, const Value& b) {
     while (j < y.size() && y[j] == '0') ++j;
     std::size_t m = i;
     std::size_t n = j;
-    while (m < x.size() && digit(x[m])) ++m;
-    while (n < y.size() && digit(y[n])) ++n;
+    while (m < x.size() && is_digit(x[m])) ++m;
+    while (n < y.size() && is_digit(y[n])) ++n;
     if (m - i != n - j) return m - i < n - j;
     if (const int c = x.compare(i, m - i, y, j, n - j); c != 0) return c < 0;
     i = m;

@@ -133,9 +133,9 @@ Task<Result<client::ObjectPtr>> ready_pod_of(Session* s, client::ObjectPtr servi
 }
 
 Task<Result<std::unique_ptr<ChannelClient>>> connect_to_target(Session* s, ForwardTarget target) {
-  const client::Ref& kind =
+  const client::Ref& collection =
       target.service ? client::resources::kServices : client::resources::kPods;
-  const client::Ref ref = kind.at(target.ns, target.name);
+  const client::Ref ref = collection.at(target.ns, target.name);
   SKIFF_CO_TRY(client::ObjectPtr pod, co_await s->client.get(ref));
   api::Ptr<corev1::Service> service;
   if (target.service) {

@@ -79,7 +79,7 @@ void describe_namespace(Description& out, corev1::Namespace ns,
                         const Objects<corev1::ResourceQuota>& quotas,
                         const Objects<corev1::LimitRange>& limit_ranges) {
   out.field(0, "Name", ns.name());
-  describe_labels(out, ns);
+  describe_labels_and_annotations(out, ns);
   out.field(0, "Status", ns.status().phase());
   if (!ns.status().conditions().empty()) {
     out.line(0, "Conditions:\n  Type\tStatus\tLastTransitionTime\tReason\tMessage");
@@ -114,7 +114,7 @@ void describe_claim(Description& out, corev1::PersistentVolumeClaim claim, const
   out.field(0, "StorageClass", claim.spec().storage_class_name());
   out.field(0, "Status", claim.deleting() ? "Terminating" : status.phase());
   out.field(0, "Volume", claim.spec().volume_name());
-  describe_labels(out, claim);
+  describe_labels_and_annotations(out, claim);
   out.field(0, "Finalizers", "[" + join(api::to_vector(claim.metadata().finalizers()), " ") + "]");
   out.field(0, "Capacity", status.capacity()["storage"].as_string());
   out.field(0, "Access Modes", access_modes_text(status.access_modes()));
@@ -160,7 +160,7 @@ void describe_storage_class(Description& out, api::storagev1::StorageClass stora
 
 void describe_service_account(Description& out, corev1::ServiceAccount account) {
   describe_name(out, account);
-  describe_labels(out, account);
+  describe_labels_and_annotations(out, account);
   std::vector<std::string> names;
   for (const auto secret : account.image_pull_secrets()) {
     names.push_back(secret.name());
@@ -170,7 +170,7 @@ void describe_service_account(Description& out, corev1::ServiceAccount account) 
 
 void describe_role(Description& out, api::rbacv1::Role role) {
   out.field(0, "Name", role.name());
-  describe_labels(out, role);
+  describe_labels_and_annotations(out, role);
   std::map<RuleTarget, std::vector<std::string>> verbs;
   for (const auto rule : role.rules()) {
     for (const auto& row : rule_targets(rule)) {
@@ -193,7 +193,7 @@ void describe_role(Description& out, api::rbacv1::Role role) {
 
 void describe_role_binding(Description& out, api::rbacv1::RoleBinding binding) {
   out.field(0, "Name", binding.name());
-  describe_labels(out, binding);
+  describe_labels_and_annotations(out, binding);
   out.line(0, "Role:");
   out.field(1, "Kind", binding.role_ref().kind());
   out.field(1, "Name", binding.role_ref().name());

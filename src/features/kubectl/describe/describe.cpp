@@ -21,16 +21,16 @@ using api::discoveryv1::EndpointSlice;
 
 // "podCIDR" -> "Pod CIDR"; names with other characters than letters stay as they are.
 std::string field_label(std::string_view name) {
-  const auto upper = [](char c) { return c >= 'A' && c <= 'Z'; };
-  const auto lower = [](char c) { return c >= 'a' && c <= 'z'; };
+  const auto is_upper = [](char c) { return c >= 'A' && c <= 'Z'; };
+  const auto is_lower = [](char c) { return c >= 'a' && c <= 'z'; };
   for (const char c : name) {
-    if (!upper(c) && !lower(c) && c != '-') return std::string(name);
+    if (!is_upper(c) && !is_lower(c) && c != '-') return std::string(name);
   }
   std::vector<std::string> parts;
   for (std::size_t i = 0; i < name.size(); ++i) {
-    const bool after_word = i > 0 && upper(name[i]) && !upper(name[i - 1]);
-    const bool last_capital =
-        i > 0 && upper(name[i]) && upper(name[i - 1]) && i + 1 < name.size() && lower(name[i + 1]);
+    const bool after_word = i > 0 && is_upper(name[i]) && !is_upper(name[i - 1]);
+    const bool last_capital = i > 0 && is_upper(name[i]) && is_upper(name[i - 1]) &&
+                              i + 1 < name.size() && is_lower(name[i + 1]);
     if (i == 0 || after_word || last_capital) parts.emplace_back();
     parts.back() += name[i];
   }
@@ -239,7 +239,7 @@ Task<Result<std::vector<ObjectPtr>>> find_by_name_or_prefix(Session* s, NamedRes
 
 void describe_any(Description& out, const Value& object) {
   describe_name(out, api::ObjectView(object));
-  describe_labels(out, api::ObjectView(object));
+  describe_labels_and_annotations(out, api::ObjectView(object));
   describe_fields(out, 0, object, "");
 }
 

@@ -155,8 +155,8 @@ std::string long_time(const std::string& timestamp) {
   return {text, size};
 }
 
-std::string text_of(const Value& scalar) {
-  return scalar.is_string() ? scalar.as_string() : api::to_json(scalar);
+std::string text_of(const Value& value) {
+  return value.is_string() ? value.as_string() : api::to_json(value);
 }
 
 std::string event_age(api::corev1::Event event, WallTime now) {

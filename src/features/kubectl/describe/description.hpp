@@ -58,13 +58,13 @@ std::string selector_text(api::metav1::LabelSelector selector);
 // Formats an RFC 3339 time as "Thu, 24 Dec 2026 20:15:00 +0000", in the local time zone.
 std::string long_time(const std::string& timestamp);
 // A string as it is, and anything else as JSON.
-std::string text_of(const api::Value& scalar);
+std::string text_of(const api::Value& value);
 // "5m", or for a repeated event "10s (x3 over 5m)".
 std::string event_age(api::corev1::Event event, WallTime now);
 
 // Sections that many kinds have: name and namespace, labels and annotations, and so on.
 void describe_name(Description& out, api::ObjectView object);
-void describe_labels(Description& out, api::ObjectView object);
+void describe_labels_and_annotations(Description& out, api::ObjectView object);
 void describe_controller(Description& out, api::ObjectView object);
 void describe_conditions(Description& out, api::ObjectView object);
 void describe_pod_phases(Description& out, const Pods& pods);

@@ -15,14 +15,14 @@ namespace corev1 = api::corev1;
 
 void describe_metadata(Description& out, api::ObjectView object) {
   describe_name(out, object);
-  describe_labels(out, object);
+  describe_labels_and_annotations(out, object);
 }
 
 const std::string& revision_of(api::ObjectView object) {
   return object.annotations()["deployment.kubernetes.io/revision"];
 }
 
-std::string replica_text(const Objects<appsv1::ReplicaSet>& sets) {
+std::string replica_sets_text(const Objects<appsv1::ReplicaSet>& sets) {
   std::string out;
   for (const auto& set : sets) {
     out += fmt::format("{}{} ({}/{} replicas created)", out.empty() ? "" : ", ", set->name(),
@@ -113,7 +113,7 @@ void describe_name(Description& out, api::ObjectView object) {
   out.field(0, "Namespace", object.ns());
 }
 
-void describe_labels(Description& out, api::ObjectView object) {
+void describe_labels_and_annotations(Description& out, api::ObjectView object) {
   out.labels(0, "Labels", object.labels());
   out.annotations(0, "Annotations", object.annotations());
 }
@@ -150,7 +150,7 @@ void describe_deployment(Description& out, appsv1::Deployment deployment,
   const auto status = deployment.status();
   describe_name(out, deployment);
   out.field(0, "CreationTimestamp", long_time(deployment.metadata().creation_timestamp()));
-  describe_labels(out, deployment);
+  describe_labels_and_annotations(out, deployment);
   out.field(0, "Selector", selector_text(spec.selector()));
   out.field(
       0, "Replicas",
@@ -171,14 +171,14 @@ void describe_deployment(Description& out, appsv1::Deployment deployment,
   for (const auto& set : replica_sets) {
     (revision_of(*set) == revision_of(deployment) ? new_sets : old_sets).push_back(set);
   }
-  out.field(0, "OldReplicaSets", replica_text(old_sets));
-  out.field(0, "NewReplicaSet", replica_text(new_sets));
+  out.field(0, "OldReplicaSets", replica_sets_text(old_sets));
+  out.field(0, "NewReplicaSet", replica_sets_text(new_sets));
 }
 
 void describe_replica_set(Description& out, appsv1::ReplicaSet set, const Pods& pods) {
   describe_name(out, set);
   out.field(0, "Selector", selector_text(set.spec().selector()));
-  describe_labels(out, set);
+  describe_labels_and_annotations(out, set);
   describe_controller(out, set);
   out.field(0, "Replicas",
             fmt::format("{} current / {} desired", set.status().replicas(), set.spec().replicas()));

@@ -131,7 +131,7 @@ void describe_node(Description& out, corev1::Node node, api::coordinationv1::Lea
   const auto status = node.status();
   out.field(0, "Name", node.name());
   out.field(0, "Roles", roles_of(node.labels()));
-  describe_labels(out, node);
+  describe_labels_and_annotations(out, node);
   out.field(0, "CreationTimestamp", long_time(node.metadata().creation_timestamp()));
   describe_taints(out, spec.taints());
   out.field(0, "Unschedulable", spec.unschedulable() ? "true" : "false");

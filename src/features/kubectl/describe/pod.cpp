@@ -344,7 +344,7 @@ void describe_pod(Description& out, corev1::Pod pod, WallTime now) {
   out.field(0, "Node",
             spec.node_name().empty() ? "<none>" : spec.node_name() + "/" + status.host_ip());
   if (status.has_start_time()) out.field(0, "Start Time", long_time(status.start_time()));
-  describe_labels(out, pod);
+  describe_labels_and_annotations(out, pod);
   describe_phase(out, pod, now);
   field_if_set(out, 0, "SeccompProfile", spec.security_context().seccomp_profile().type().str());
   out.field(0, "IP", status.pod_ip());

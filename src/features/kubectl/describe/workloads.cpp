@@ -38,7 +38,7 @@ void describe_job(Description& out, api::batchv1::Job job) {
   const auto spec = job.spec();
   describe_name(out, job);
   out.field(0, "Selector", selector_text(spec.selector()));
-  describe_labels(out, job);
+  describe_labels_and_annotations(out, job);
   describe_controller(out, job);
   out.field(0, "Parallelism", std::to_string(spec.parallelism()));
   out.field(0, "Completions", number_or_unset(spec.has_completions(), spec.completions()));
@@ -55,7 +55,7 @@ void describe_job(Description& out, api::batchv1::Job job) {
 void describe_cron_job(Description& out, api::batchv1::CronJob cron) {
   const auto spec = cron.spec();
   describe_name(out, cron);
-  describe_labels(out, cron);
+  describe_labels_and_annotations(out, cron);
   out.field(0, "Schedule", spec.schedule());
   out.field(0, "Concurrency Policy", spec.concurrency_policy().str());
   out.field(0, "Suspend", spec.suspend() ? "True" : "False");
@@ -84,7 +84,7 @@ void describe_daemon_set(Description& out, api::appsv1::DaemonSet set, const Pod
   describe_name(out, set);
   out.field(0, "Selector", selector_text(set.spec().selector()));
   out.field(0, "Node-Selector", joined_labels(set.spec().template_().spec().node_selector()));
-  describe_labels(out, set);
+  describe_labels_and_annotations(out, set);
   const auto status = set.status();
   const std::pair<const char*, std::int64_t> counts[] = {
       {"Desired Number of Nodes Scheduled", status.desired_number_scheduled()},
@@ -102,7 +102,7 @@ void describe_stateful_set(Description& out, api::appsv1::StatefulSet set, const
   describe_name(out, set);
   out.field(0, "CreationTimestamp", long_time(set.metadata().creation_timestamp()));
   out.field(0, "Selector", selector_text(spec.selector()));
-  describe_labels(out, set);
+  describe_labels_and_annotations(out, set);
   out.field(0, "Replicas",
             fmt::format("{} desired | {} total", spec.replicas(), set.status().replicas()));
   out.field(0, "Update Strategy", spec.update_strategy().type());

@@ -75,16 +75,17 @@ std::string format_integer(const Directive& d, std::int64_t n) {
 }
 
 std::string format_float(const Directive& d, double value) {
-  const double size = std::fabs(value);
+  const double magnitude = std::fabs(value);
   const int precision = d.precision < 0 ? 6 : d.precision;
-  if (d.is("fF")) return with_sign(d, value < 0, fmt::format("{:.{}f}", size, precision));
-  if (d.is("eE")) return with_sign(d, value < 0, fmt::format("{:.{}e}", size, precision));
-  if (d.precision >= 0) return with_sign(d, value < 0, fmt::format("{:.{}g}", size, precision));
-  const bool fixed = size == 0 || (size >= 1e-4 && size < 1e6);
+  if (d.is("fF")) return with_sign(d, value < 0, fmt::format("{:.{}f}", magnitude, precision));
+  if (d.is("eE")) return with_sign(d, value < 0, fmt::format("{:.{}e}", magnitude, precision));
+  if (d.precision >= 0)
+    return with_sign(d, value < 0, fmt::format("{:.{}g}", magnitude, precision));
+  const bool fixed = magnitude == 0 || (magnitude >= 1e-4 && magnitude < 1e6);
   const auto style = fixed ? std::chars_format::fixed : std::chars_format::scientific;
   char buffer[64];
   return with_sign(d, value < 0,
-                   {buffer, std::to_chars(buffer, std::end(buffer), size, style).ptr});
+                   {buffer, std::to_chars(buffer, std::end(buffer), magnitude, style).ptr});
 }
 
 // Appends `v`. A directive applies to each element of a list or map.
