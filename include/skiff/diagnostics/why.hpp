@@ -14,7 +14,7 @@ Task<Result<scheduler::Explanation>> explain_pod(Env env, client::HttpClient* cl
                                                  scheduler::Options options,
                                                  api::NamespacedName pod);
 
-// "default/web is on node-1; placed now, it would go to node-2"
+// "default/web is on node-1; if recreated now, it would be scheduled on node-2"
 std::string summary_of(const scheduler::Explanation& explanation, const api::NamespacedName& pod);
 
 // The summary and each node's result, as `skiff why -o json` prints them.

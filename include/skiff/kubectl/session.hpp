@@ -97,7 +97,7 @@ class Session {
   Request request;
   std::string ns;
   bool failed = false;  // set by report_error()
-  // The server's kinds that are not built in, and the strings that they point to. Both are set
+  // The server's resources that are not built in, and the strings that they point to. Both are set
   // once, by discover_resources().
   std::vector<api::Resource> discovered_resources;
   std::shared_ptr<const StringPool> discovered_strings;
