@@ -124,7 +124,8 @@ std::string display_name(const api::Resource& resource, std::string_view name);
 // Documents of files, directories, or standard input ("-").
 Result<std::vector<api::Value>> read_manifests(const std::vector<std::string>& files,
                                                bool recursive);
-// The documents of -f. Those of kinds that the server lacks are reported and left out.
+// The documents of -f. Those of kinds that the server lacks are reported and left out, as are those
+// without a name unless the verb is create.
 Task<Result<std::vector<api::Value>>> find_manifests(Session* session);
 // The objects that -f or the positional arguments name.
 Task<Result<std::vector<NamedResource>>> find_requested(Session* session);

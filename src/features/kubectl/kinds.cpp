@@ -137,6 +137,9 @@ Task<Result<std::vector<Value>>> find_manifests(Session* s) {
           "resource mapping not found for name: \"{}\" namespace: \"{}\": no matches for kind "
           "\"{}\" in version \"{}\"\nensure CRDs are installed first",
           object.name(), ns, object.kind(), object.api_version())));
+    } else if (object.name().empty() && r.verb != "create") {
+      // A request without a name would act on the whole collection.
+      s->report_error(bad_request("resource name may not be empty"));
     } else if (resource->namespaced && !ns.empty() && !r.ns.empty() && ns != r.ns) {
       s->report_error(bad_request(fmt::format(
           "the namespace from the provided object \"{0}\" does not match the namespace \"{1}\". "
@@ -156,7 +159,6 @@ Task<Result<std::vector<NamedResource>>> find_requested(Session* s) {
   std::vector<NamedResource> out;
   for (const Value& document : documents) {
     const client::Ref ref = ref_for(*s, *resource_of(*s, document), document);
-    if (ref.name.empty()) co_return bad_request("resource name may not be empty");
     out.push_back({resource_of(*s, document), ref.name, ref.ns});
   }
   co_return out;

@@ -3,6 +3,7 @@
 #include <filesystem>
 #include <fstream>
 
+#include "skiff/base/program.hpp"
 #include "skiff/cli/kubeconfig_file.hpp"
 #include "skiff/kubectl/session.hpp"
 
@@ -122,6 +123,32 @@ TEST_CASE("manifests from files and directories") {
   CHECK(names({dir / "none"}, false).ends_with("does not exist"));
   std::ofstream(dir / "b.yaml") << "{apiVersion: v1}";
   CHECK(names({dir / "b.yaml"}, false).starts_with("Object 'Kind' is missing"));
+  fs::remove_all(dir);
+}
+
+namespace {
+
+Task<void> count_manifests(Env env, const Request* request, std::size_t* count) {
+  Session session(env, client::ClusterAccess(), *request);
+  const auto documents = co_await find_manifests(&session);
+  if (documents) *count = documents->size();
+}
+
+}  // namespace
+
+TEST_CASE("only create accepts a manifest without a name") {
+  std::string dir = (fs::temp_directory_path() / "skiff-cli-XXXXXX").string();
+  REQUIRE(::mkdtemp(dir.data()) != nullptr);
+  std::ofstream(dir + "/a.yaml") << "{apiVersion: v1, kind: Pod, metadata: {name: a}}";
+  std::ofstream(dir + "/b.yaml") << "{apiVersion: v1, kind: Pod, metadata: {generateName: b-}}";
+  for (const char* verb : {"create", "delete", "replace"}) {
+    Request request;
+    request.verb = verb;
+    request.files.push_back(dir);
+    std::size_t count = 0;
+    run_standalone([&](Env env) { return count_manifests(env, &request, &count); });
+    CHECK(count == (request.verb == "create" ? 2U : 1U));
+  }
   fs::remove_all(dir);
 }
 
