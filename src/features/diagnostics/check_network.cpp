@@ -15,7 +15,7 @@
 #include "skiff/client/resource.hpp"
 #include "skiff/diagnostics/measurement.hpp"
 #include "skiff/diagnostics/workloads.hpp"
-#include "skiff/ingress/node_ports.hpp"
+#include "skiff/ingress/proxy_ports.hpp"
 #include "skiff/ingress/support.hpp"
 #include "skiff/network/explain.hpp"
 #include "skiff/network/routes.hpp"

@@ -8,7 +8,7 @@
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/quoting.hpp"
-#include "skiff/ingress/node_ports.hpp"
+#include "skiff/ingress/proxy_ports.hpp"
 #include "skiff/network/host_firewall.hpp"
 #include "skiff/wellknown/forwarded_ports.hpp"
 

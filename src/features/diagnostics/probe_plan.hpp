@@ -6,7 +6,7 @@
 
 #include "skiff/agent/test_pods.hpp"
 #include "skiff/diagnostics/measurement.hpp"
-#include "skiff/ingress/node_ports.hpp"
+#include "skiff/ingress/proxy_ports.hpp"
 
 namespace skiff::diagnostics {
 

@@ -1,4 +1,4 @@
-// Publishes the ingress proxy's ports in the Node's annotations (node_ports.hpp), and reserves
+// Publishes the ingress proxy's ports in the Node's annotations (proxy_ports.hpp), and reserves
 // those that are open (skiff/wellknown/reserved_ports.hpp). Without a call to set(), it removes the
 // annotations of an earlier run. Use only on the event loop.
 #pragma once
@@ -6,7 +6,7 @@
 #include <set>
 
 #include "skiff/controllers/node_annotator.hpp"
-#include "skiff/ingress/node_ports.hpp"
+#include "skiff/ingress/proxy_ports.hpp"
 
 namespace skiff::ingress {
 

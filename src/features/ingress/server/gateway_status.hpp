@@ -5,7 +5,7 @@
 
 #include "config/gateway.hpp"
 #include "skiff/base/clock.hpp"
-#include "skiff/ingress/node_ports.hpp"
+#include "skiff/ingress/proxy_ports.hpp"
 
 namespace skiff::ingress {
 

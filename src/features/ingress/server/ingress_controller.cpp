@@ -5,7 +5,7 @@
 #include "server/unsupported_reporter.hpp"
 #include "skiff/api/editors/networking.hpp"
 #include "skiff/controllers/node_addresses.hpp"
-#include "skiff/ingress/node_ports.hpp"
+#include "skiff/ingress/proxy_ports.hpp"
 
 namespace skiff::ingress {
 namespace {

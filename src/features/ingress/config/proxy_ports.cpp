@@ -1,5 +1,5 @@
 // The annotation has a line for each port: "80 http ingresses", "8443 https gateways ERROR".
-#include "skiff/ingress/node_ports.hpp"
+#include "skiff/ingress/proxy_ports.hpp"
 
 #include <fmt/format.h>
 
