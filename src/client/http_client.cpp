@@ -359,8 +359,11 @@ Task<Result<ObjectPtr>> HttpClient::patch(Ref ref, api::PatchType type, Value pa
 }
 
 Task<Result<ObjectPtr>> HttpClient::remove(Ref ref, DeleteOptions options) {
-  return state_->call_for_object(http::Method::delete_, path_of(ref), body_of(options),
-                                 "application/json");
+  // Without a name, the path is that of the whole collection.
+  if (ref.name.empty()) co_return bad_request("resource name may not be empty");
+  auto call = state_->call_for_object(http::Method::delete_, path_of(ref), body_of(options),
+                                      "application/json");
+  co_return co_await std::move(call);
 }
 
 namespace {

@@ -97,6 +97,7 @@ Task<Result<client::List>> AggregatedClient::list(client::Ref ref, client::ListO
 Task<Result<client::ObjectPtr>> AggregatedClient::remove(client::Ref ref,
                                                          client::DeleteOptions options) {
   if (!is_aggregated(ref)) co_return co_await direct_.remove(std::move(ref), std::move(options));
+  if (ref.name.empty()) co_return bad_request("resource name may not be empty");
   SKIFF_CO_TRY(api::Value response, co_await api_.remove(unescaped_path(ref), body_of(options)));
   co_return api::Object::make(std::move(response));
 }

@@ -326,4 +326,15 @@ TEST_CASE("a task can be cancelled after writing a batch") {
   f.run(stop_it(&f, write_and_wait(&f)));
 }
 
+TEST_CASE("a deletion without a name is refused") {
+  Fixture f;
+  auto body = [](Fixture* fixture) -> Task<void> {
+    auto removal = fixture->client->remove(kDeployments.in("a"));
+    const auto removed = co_await std::move(removal);
+    REQUIRE(removed.has_error());
+    CHECK(removed.error().message == "resource name may not be empty");
+  };
+  f.run(body(&f));
+}
+
 }  // namespace http_client_test
