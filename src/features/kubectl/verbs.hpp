@@ -61,4 +61,8 @@ std::string completion_script(const std::string& shell);
 // Prints shell completions, one per line. Resource types and names come from the cluster.
 Task<Result<int>> run_complete(Session* session);
 
+// Waits until the object is gone, or one with another UID has taken its name.
+Task<Result<void>> wait_for_deletion(Session* s, client::Ref ref, std::string uid,
+                                     TimePoint deadline);
+
 }  // namespace skiff::kubectl

@@ -103,27 +103,11 @@ const char* dry_run_suffix(const Request& r) {
   return r.dry_run == "server" ? " (server dry run)" : r.dry_run == "client" ? " (dry run)" : "";
 }
 
-Task<Result<void>> wait_for_deletion(Session* s, client::Ref ref, std::string uid,
-                                     TimePoint deadline) {
-  for (;;) {
-    const Result<ObjectPtr> current = co_await s->client.get(ref);
-    if (!current) {
-      if (current.error().code == Code::not_found) co_return Result<void>();
-      co_return current.error();
-    }
-    if ((*current)->uid() != uid) co_return Result<void>();
-    if (s->env.clock->now() >= deadline) {
-      co_return bad_request("timed out waiting for the condition on " + ref.resource + "/" +
-                            ref.name);
-    }
-    co_await s->env.clock->sleep_for(100ms);
-  }
-}
-
 Task<Result<ObjectPtr>> delete_one(Session* s, const api::Resource* r, client::Ref ref) {
   client::DeleteOptions options;
   if (s->request.options.enabled("now")) options.grace_period_seconds = 1;
   if (s->request.grace_period >= 0) options.grace_period_seconds = s->request.grace_period;
+  if (s->request.grace_period == 0) options.grace_period_seconds = 1;  // 0 requires --force
   if (s->request.force) options.grace_period_seconds = 0;
   const std::string& cascade = s->request.options.text("cascade");
   options.propagation_policy = cascade == "orphan" || cascade == "false" ? "Orphan"
@@ -152,6 +136,23 @@ Task<Result<ObjectPtr>> delete_one(Session* s, const api::Resource* r, client::R
 }
 
 }  // namespace
+
+Task<Result<void>> wait_for_deletion(Session* s, client::Ref ref, std::string uid,
+                                     TimePoint deadline) {
+  for (;;) {
+    const Result<ObjectPtr> current = co_await s->client.get(ref);
+    if (!current) {
+      if (current.error().code == Code::not_found) co_return Result<void>();
+      co_return current.error();
+    }
+    if ((*current)->uid() != uid) co_return Result<void>();
+    if (s->env.clock->now() >= deadline) {
+      co_return bad_request("timed out waiting for the condition on " + ref.resource + "/" +
+                            ref.name);
+    }
+    co_await s->env.clock->sleep_for(100ms);
+  }
+}
 
 Task<Result<int>> run_apply(Session* s) {
   if (s->request.files.empty()) co_return Error{Code::bad_request, "must specify one of -f and -k"};

@@ -149,10 +149,16 @@ Task<Result<int>> run_replace(Session* s) {
       co_return bad_request("--dry-run can not be used when --force is set");
     }
     if (s->request.force) {
+      SKIFF_CO_TRY(Duration timeout, parse_duration(s->request.timeout));
+      if (timeout == Duration(0)) timeout = std::chrono::minutes(5);
       client::DeleteOptions options;
       options.grace_period_seconds = 0;
       const auto deleted = co_await s->client.remove(ref, options);
       if (!deleted && deleted.error().code != Code::not_found) co_return deleted.error();
+      if (deleted) {
+        auto waiting = wait_for_deletion(s, ref, (*deleted)->uid(), s->env.clock->now() + timeout);
+        SKIFF_CO_CHECK(co_await std::move(waiting));
+      }
       Value replacement = object;
       SKIFF_CO_CHECK(co_await create_and_print(s, std::move(replacement), "replaced"));
       continue;
