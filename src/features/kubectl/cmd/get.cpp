@@ -1,6 +1,7 @@
 // kubectl get: prints server-side Tables, or objects in an -o format.
 #include <cstdio>
 
+#include "errors.hpp"
 #include "output.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/json_path.hpp"
@@ -152,7 +153,7 @@ Task<Result<int>> print_documents(Session* s, std::vector<NamedResource> names) 
       const bool missing = document.error().code == Code::not_found;
       if (missing && s->request.ignore_not_found) continue;
       if (names.size() == 1) co_return document.error();
-      std::fprintf(stderr, "Error from server (NotFound): %s\n", document.error().message.c_str());
+      std::fprintf(stderr, "%s\n", error_line(document.error()).c_str());
       exit_code = 1;
       continue;
     }
@@ -298,7 +299,7 @@ Task<Result<PrintedTables>> print_tables(Session* s, std::vector<NamedResource> 
     if (!table) {
       if (s->request.ignore_not_found && table.error().code == Code::not_found) continue;
       if (n.name.empty() || names.size() == 1) co_return table.error();
-      std::fprintf(stderr, "Error from server (NotFound): %s\n", table.error().message.c_str());
+      std::fprintf(stderr, "%s\n", error_line(table.error()).c_str());
       out.exit_code = 1;
       continue;
     }
