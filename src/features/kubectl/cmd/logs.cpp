@@ -1,8 +1,13 @@
 // kubectl logs.
+#include <algorithm>
 #include <cstdio>
+#include <tuple>
 
 #include "generate.hpp"
 #include "kinds.hpp"
+#include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/selector.hpp"
+#include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/base/terminal.hpp"
 #include "streams.hpp"
@@ -31,6 +36,21 @@ Result<std::string> log_query(const Request& r) {
   return query.empty() ? std::string() : "?" + query.to_string();
 }
 
+Result<api::LabelSelector> selector_of_pods(const api::Value& owner) {
+  const auto selector = api::appsv1::Deployment(owner).spec().selector();
+  if (!selector.match_expressions().empty()) return api::LabelSelector::from(selector.json());
+  return api::LabelSelector::from_map(selector_labels(owner).json());
+}
+
+// The pod that is most likely to have logs and to accept connections. `pods` is not empty.
+ObjectPtr most_active_pod(const std::vector<ObjectPtr>& pods) {
+  return *std::ranges::max_element(pods, {}, [](const ObjectPtr& object) {
+    const api::corev1::Pod pod(object->root());
+    return std::make_tuple(!pod.spec().node_name().empty(), pod.status().phase() == "Running",
+                           api::is_ready(object->root()), !pod.deleting());
+  });
+}
+
 }  // namespace
 
 Task<Result<std::string>> find_pod(Session* s, std::string argument) {
@@ -40,10 +60,8 @@ Task<Result<std::string>> find_pod(Session* s, std::string argument) {
   const NamedResource& n = names.front();
   if (n.resource->is("", "pods")) co_return n.name;
   SKIFF_CO_TRY(const ObjectPtr object, co_await s->client.get(s->ref_of(*n.resource, n.name)));
-  std::string selector;
-  for (const auto [key, value] : selector_labels(object->root())) {
-    selector += (selector.empty() ? "" : ",") + std::string(key) + "=" + value;
-  }
+  SKIFF_CO_TRY(const api::LabelSelector parsed, selector_of_pods(object->root()));
+  const std::string selector = parsed.to_string();
   client::ListOptions options;
   options.label_selector = selector;
   SKIFF_CO_TRY(const auto pods,
@@ -51,11 +69,12 @@ Task<Result<std::string>> find_pod(Session* s, std::string argument) {
   if (selector.empty() || pods.items.empty()) {
     co_return Error{Code::not_found, "no pods found for " + argument};
   }
+  const ObjectPtr chosen = most_active_pod(pods.items);
   if (pods.items.size() > 1) {
     std::fprintf(stderr, "Found %zu pods, using pod/%s\n", pods.items.size(),
-                 pods.items.front()->name().c_str());
+                 chosen->name().c_str());
   }
-  co_return pods.items.front()->name();
+  co_return chosen->name();
 }
 
 Task<Result<void>> choose_container(Session* s, std::string pod) {
