@@ -4,6 +4,7 @@
 
 #include "node/node.hpp"
 #include "skiff/api/editors/kubeletconfig.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -46,7 +47,8 @@ Value configz(const Options& o) {
       .set_container_log_max_files(o.log_max_files)
       .set_image_gc_high_threshold_percent(o.image_gc_high)
       .set_image_gc_low_threshold_percent(o.image_gc_low);
-  if (!o.cluster_dns.empty()) config.cluster_dns().add(o.cluster_dns);
+  for (const std::string& address : split_nonempty<std::string>(o.cluster_dns, ","))
+    config.cluster_dns().add(address);
   config.set_eviction_hard(thresholds(o.eviction_hard));
   if (!o.eviction_soft.empty()) {
     config.set_eviction_soft(thresholds(o.eviction_soft));

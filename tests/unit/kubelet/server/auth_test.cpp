@@ -207,4 +207,11 @@ TEST_CASE("configz has the node's settings under upstream's names") {
       R"([{"key":"gpu","value":"yes","effect":"NoSchedule"},{"key":"old","effect":"NoExecute"}])");
 }
 
+TEST_CASE("configz lists each cluster DNS address") {
+  Options o;
+  o.cluster_dns = "10.0.0.10,fd00::a";
+  const Value config = configz(o)["kubeletconfig"];
+  CHECK(config["clusterDNS"].items().size() == 2);
+}
+
 }  // namespace auth_test
