@@ -16,6 +16,7 @@ enum class Form : std::uint8_t {
   integer,
   number,
   any,            // any JSON, as text (which is YAML, too)
+  any_list,       // a list of them
   message,        // also a list of them
   named,          // an object whose members are messages of one type
   schema_or_flag  // additionalProperties
@@ -59,7 +60,7 @@ constexpr Row kSchemaRows[] = {
     {"maxProperties", 17, Form::integer},
     {"minProperties", 18, Form::integer},
     {"required", 19},
-    {"enum", 20, Form::any},
+    {"enum", 20, Form::any_list},
     {"additionalProperties", 21, Form::schema_or_flag},
     {"type", 22, Form::text, nullptr, 1},
     {"items", 23, Form::message, &kSchema, 1},
@@ -149,7 +150,7 @@ class DocumentWriter {
           });
         });
       }
-    } else if (v.is_array()) {
+    } else if (v.is_array() && row.form != Form::any) {
       for (const Value& item : v.items()) value(row, number, item);
     } else {
       value(row, number, v);
@@ -167,6 +168,7 @@ class DocumentWriter {
       case Form::number:
         return out_.real(number, v.as_double());
       case Form::any:
+      case Form::any_list:
         return any(number, v);
       case Form::message:
         return out_.message(number, [&] { message(*row.message, v); });

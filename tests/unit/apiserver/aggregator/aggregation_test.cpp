@@ -3,6 +3,7 @@
 #include "aggregator/front_proxy_trust.hpp"
 #include "aggregator/remote_discovery.hpp"
 #include "openapi/merge.hpp"
+#include "openapi/protobuf.hpp"
 #include "skiff/pki/certificate.hpp"
 #include "unit/apiserver/cluster.hpp"
 
@@ -88,6 +89,13 @@ TEST_CASE("legacy discovery is converted to aggregated discovery") {
   - {subresource: scale, responseKind: {group: autoscaling, version: v1, kind: Scale}, verbs: [get]}
 )");
   CHECK(to_aggregated(*list, "example.com", "v1") == *want);
+}
+
+TEST_CASE("OpenAPI protobuf keeps an array-valued default whole") {
+  const auto document = api::parse_json(R"({"definitions":{"a":{"default":[1,2],"enum":[3,4]}}})");
+  const std::string bytes = apiserver::openapi::to_protobuf(document.value());
+  CHECK(bytes.find("[1,2]") != std::string::npos);
+  CHECK(bytes.find("[3,4]") == std::string::npos);
 }
 
 }  // namespace aggregation_test
