@@ -69,12 +69,18 @@ class WarningPlugin final : public registry::AdmissionPlugin {
            !store_.get(kIngressClassKeys + "traefik").has_value();
   }
 
-  // A Gateway that does not exist yet may turn out to be built-in.
+  // A parent that does not exist yet may turn out to be built-in.
   bool may_have_builtin_parent(GatewayRoute route) const {
     return std::ranges::any_of(route.spec().parent_refs(), [&](gatewayv1::ParentReference parent) {
-      if (!parent.kind().empty() && parent.kind() != "Gateway") return false;
-      const auto gateway = find_stored<gatewayv1::Gateway>(
-          store_, kGatewayKeys + target_of(parent, route.ns()).to_string());
+      std::string key = target_of(parent, route.ns()).to_string();
+      if (parent.kind() == "ListenerSet") {
+        const auto set = find_stored<gatewayv1::ListenerSet>(store_, kListenerSetKeys + key);
+        if (!set) return true;
+        key = target_of(set->spec().parent_ref(), set->ns()).to_string();
+      } else if (!parent.kind().empty() && parent.kind() != "Gateway") {
+        return false;
+      }
+      const auto gateway = find_stored<gatewayv1::Gateway>(store_, kGatewayKeys + key);
       return !gateway || has_builtin_class(store_, *gateway);
     });
   }
