@@ -54,6 +54,48 @@ Result<void> check_fields(api::View view, const std::string& path, Names known) 
   return {};
 }
 
+// The type that `field` must have, or "" if `value` has it. A name has the same type everywhere.
+std::string expected_type(std::string_view field, const Value& value) {
+  const auto among = [&](Names names) { return std::ranges::count(names, field) != 0; };
+  if (among({"weight", "percentageOfNodesToScore", "podInitialBackoffSeconds",
+             "podMaxBackoffSeconds", "utilization", "hardPodAffinityWeight", "maxSkew"})) {
+    return value.is_int() ? "" : "an integer";
+  }
+  if (among({"nodeCacheCapable", "ignorable", "insecure", "ignoredByScheduler",
+             "ignorePreferredTermsOfExistingPods"})) {
+    return value.is_bool() ? "" : "a boolean";
+  }
+  if (among({"profiles", "extenders", "pluginConfig", "enabled", "disabled", "managedResources",
+             "ignoredResources", "ignoredResourceGroups", "resources", "shape",
+             "defaultConstraints"})) {
+    return value.is_array() ? "" : "a list";
+  }
+  if (among({"plugins", "scoringStrategy", "requestedToCapacityRatio", "addedAffinity"})) {
+    return value.is_object() ? "" : "an object";
+  }
+  if (among({"name", "schedulerName", "serverName", "type", "defaultingType", "httpTimeout"}) ||
+      field.ends_with("Verb") || field.ends_with("File") || field.ends_with("Data")) {
+    return value.is_string() ? "" : "a string";
+  }
+  return "";
+}
+
+// Views read a value of the wrong type as zero. Skips plugin arguments, which may have any form.
+Result<void> check_types(const Value& value, const std::string& path) {
+  for (const Value& item : value.items()) SKIFF_CHECK(check_types(item, path));
+  for (const api::Member& m : value.members()) {
+    const std::string name(m.name);
+    if (m.value.is_null() || name == "args") continue;
+    const std::string field = path.empty() ? name : path + "." + name;
+    std::string expected = expected_type(name, m.value);
+    // The exception: elsewhere, "score" is an extension point.
+    if (field.ends_with("shape.score") && !m.value.is_int()) expected = "an integer";
+    if (!expected.empty()) return bad_request(field + ": expected " + expected);
+    SKIFF_CHECK(check_types(m.value, field));
+  }
+  return {};
+}
+
 void remove(std::vector<PluginRef>& from, api::ListView<kubeschedulerv1::Plugin> disabled) {
   for (const auto item : disabled) {
     const std::string& name = item.name();
@@ -138,6 +180,9 @@ Result<Profile> read_profile(kubeschedulerv1::KubeSchedulerProfile v, const std:
   for (const auto config : v.plugin_config()) {
     SKIFF_CHECK(check_fields(config, path + ".pluginConfig", {"name", "args"}));
     const std::string& name = config.name();
+    if (std::ranges::count(kDefaultPlugins, name, &PluginRef::name) != 0) {
+      SKIFF_CHECK(check_types(config.args(), name));
+    }
     if (!out.args.emplace(name, config.args()).second) {
       return bad_request(path + ".pluginConfig: " + name + " is configured twice");
     }
@@ -253,6 +298,7 @@ Result<Configuration> Configuration::parse(const Value& json, const ReadPem& rea
       {"apiVersion", "kind", "parallelism", "leaderElection", "clientConnection", "enableProfiling",
        "enableContentionProfiling", "percentageOfNodesToScore", "podInitialBackoffSeconds",
        "podMaxBackoffSeconds", "profiles", "extenders", "delayCacheUntilActive"}));
+  SKIFF_CHECK(check_types(json, ""));
   Configuration out;
   SKIFF_TRY(out.profiles, read_profiles(document));
   std::size_t binding_extenders = 0;

@@ -128,4 +128,13 @@ TEST_CASE("a profile's own node affinity holds for every pod") {
   CHECK(framework.schedule_pod(*pod("p"), snapshot, 0).node != nullptr);
 }
 
+TEST_CASE("a scheduler setting of the wrong type is an error") {
+  CHECK(rejection("profiles: [{plugins: {score: {enabled: [{name: NodeAffinity, weight: x}]}}}]") ==
+        "profiles.plugins.score.enabled.weight: expected an integer");
+  CHECK(rejection("profiles: {}") == "profiles: expected a list");
+  CHECK(rejection("profiles: [{pluginConfig: [{name: InterPodAffinity, args: "
+                  "{hardPodAffinityWeight: x}}]}]") ==
+        "InterPodAffinity.hardPodAffinityWeight: expected an integer");
+}
+
 }  // namespace configuration_test
