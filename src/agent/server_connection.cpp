@@ -1,5 +1,6 @@
 #include "skiff/agent/server_connection.hpp"
 
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/supervisor.hpp"
 #include "skiff/membership/certificates.hpp"
@@ -152,7 +153,7 @@ Task<void> ServerConnection::rotate_certificates() {
            identity_.renew_at() <= clock_.wall();
   };
   membership::count_renewal_errors(env_, 0);
-  Duration backoff{};
+  Backoff backoff(kOutageRetry, kRetry);
   for (std::string last_failure;;) {
     if (!needs_renewal() && !identity_.saved) {
       co_await clock_.sleep_for(kRetry);
@@ -180,14 +181,14 @@ Task<void> ServerConnection::rotate_certificates() {
     }
     // New certificates are already due if the CA is about to expire or this clock is ahead.
     if (!needs_renewal()) {
-      backoff = {};
+      backoff.reset();
       continue;
     }
     const Code code = applied ? Code::internal : applied.error().code;
     const bool outage = code == Code::unavailable || code == Code::timeout;
     // Other errors may be temporary too, as when the certificate in use expired during a suspend.
-    backoff = outage ? Duration() : std::clamp(2 * backoff, kOutageRetry, kRetry);
-    auto pause = clock_.sleep_for(std::max(backoff, kOutageRetry));
+    if (outage) backoff.reset();
+    auto pause = clock_.sleep_for(outage ? kOutageRetry : backoff.next());
     co_await race(std::move(pause), changed_.wait());
   }
 }
