@@ -23,6 +23,9 @@ bool is_load_balancer(Spec spec) { return spec.type() == ServiceType::kLoadBalan
 bool may_have_node_ports(Spec spec) {
   return is_load_balancer(spec) || spec.type() == ServiceType::kNodePort;
 }
+bool is_externally_accessible(Spec spec) {
+  return may_have_node_ports(spec) || (!is_external_name(spec) && !spec.external_ips().empty());
+}
 bool needs_node_ports(Spec spec) {
   if (!is_load_balancer(spec)) return spec.type() == ServiceType::kNodePort;
   return !spec.has_allocate_load_balancer_node_ports() || spec.allocate_load_balancer_node_ports();
@@ -202,11 +205,18 @@ Result<void> allocate_cluster_ips(const ServiceWrite& service,
   return {};
 }
 
-// The node ports that a spec names, whatever its type.
-std::set<int> named_node_ports(Spec spec) {
-  std::set<int> out{static_cast<int>(spec.health_check_node_port())};
+std::set<int> traffic_node_ports(Spec spec) {
+  std::set<int> out;
   for (const auto port : spec.ports()) out.insert(static_cast<int>(port.node_port()));
   out.erase(0);
+  return out;
+}
+
+// The node ports that a spec names, whatever its type.
+std::set<int> named_node_ports(Spec spec) {
+  std::set<int> out = traffic_node_ports(spec);
+  if (const auto port = spec.health_check_node_port(); port != 0)
+    out.insert(static_cast<int>(port));
   return out;
 }
 
@@ -230,9 +240,10 @@ Result<int> allocate_port(const ServiceWrite& service, std::string_view field, i
   return port;
 }
 
-// Ports with the same number, such as for TCP and UDP, share a node port.
-Result<void> allocate_node_ports(const ServiceWrite& service, std::set<int> held) {
+// Ports with the same number, such as for TCP and UDP, share a node port. `old` may be unset.
+Result<void> allocate_node_ports(const ServiceWrite& service, Spec old) {
   if (!may_have_node_ports(service.spec)) return {};
+  std::set<int> held = traffic_node_ports(old);
   std::map<std::int64_t, int> by_port;
   const auto ports = service.edit.ports().items();
   for (std::size_t i = 0; i < ports.size(); ++i) {
@@ -250,7 +261,7 @@ Result<void> allocate_node_ports(const ServiceWrite& service, std::set<int> held
   }
   if (!needs_health_check_port(service.spec)) return {};
   const int requested = static_cast<int>(service.spec.health_check_node_port());
-  if (requested != 0 && held.contains(requested)) return {};
+  if (requested != 0 && requested == old.health_check_node_port()) return {};
   SKIFF_TRY(const int port, allocate_port(service, "spec.healthCheckNodePort", requested));
   service.edit.set_health_check_node_port(port);
   return {};
@@ -285,7 +296,7 @@ void keep_allocated(const ServiceWrite& service, Spec old) {
   }
 }
 
-// On a type change, clears the fields specific to the old type, unless the update changed them too.
+// Clears the fields that no longer apply to the Service, unless the update changed them too.
 void drop_type_dependent(const ServiceWrite& service, Spec old) {
   const Spec spec = service.spec;
   const SpecEditor edit = service.edit;
@@ -297,12 +308,16 @@ void drop_type_dependent(const ServiceWrite& service, Spec old) {
     if (same(&Spec::ip_family_policy)) edit.clear_ip_family_policy();
   }
   if (may_have_node_ports(old) && !may_have_node_ports(spec) &&
-      named_node_ports(old) == named_node_ports(spec)) {
+      std::ranges::includes(traffic_node_ports(old), traffic_node_ports(spec))) {
     for (const auto port : edit.ports().items()) port.clear_node_port();
   }
   if (needs_health_check_port(old) && !needs_health_check_port(spec) &&
       same(&Spec::health_check_node_port)) {
     edit.clear_health_check_node_port();
+  }
+  if (is_externally_accessible(old) && !is_externally_accessible(spec) &&
+      same(&Spec::external_traffic_policy)) {
+    edit.clear_external_traffic_policy();
   }
   if (same(&Spec::type)) return;
   if (!is_load_balancer(spec)) {
@@ -313,8 +328,6 @@ void drop_type_dependent(const ServiceWrite& service, Spec old) {
     if (same(&Spec::has_load_balancer_class) && same(&Spec::load_balancer_class))
       edit.clear_load_balancer_class();
   }
-  if (!may_have_node_ports(spec) && same(&Spec::external_traffic_policy))
-    edit.clear_external_traffic_policy();
 }
 
 // Once the write has committed, frees what `old` holds and `kept` does not. `kept` may be unset.
@@ -350,7 +363,7 @@ Result<void> on_create(Call& call, Value& doc) {
   }
   SKIFF_TRY(const auto families, init_ip_families(service, api::absent<Spec>()));
   SKIFF_CHECK(allocate_cluster_ips(service, families, api::absent<Strings>()));
-  return allocate_node_ports(service, {});
+  return allocate_node_ports(service, api::absent<Spec>());
 }
 
 Result<void> on_update(Call& call, Value& doc, const Value& old_doc) {
@@ -374,7 +387,7 @@ Result<void> on_update(Call& call, Value& doc, const Value& old_doc) {
                 init_ip_families(service, had_ips ? old : api::absent<Spec>()));
       SKIFF_CHECK(allocate_cluster_ips(service, families, old.cluster_ips()));
     }
-    SKIFF_CHECK(allocate_node_ports(service, held_node_ports(old)));
+    SKIFF_CHECK(allocate_node_ports(service, old));
   }
   release_on_commit(call, old, service.spec);
   return {};
