@@ -92,9 +92,14 @@ class CrdController final : public LoopController {
 
   void watch(WorkQueue& queue) override {
     definitions_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      if (current) return queue.add(current->key());
-      // Its names are free now, so requeue CRDs that had a name conflict.
-      claimed_.erase(previous->uid());
+      if (current) {
+        queue.add(current->key());
+        if (!previous || previous->status().accepted_names() == current->status().accepted_names())
+          return;
+      } else {
+        claimed_.erase(previous->uid());
+      }
+      // Some of its names may be free now, so requeue CRDs that had a name conflict.
       for (const auto other : definitions_.all()) {
         const bool waits =
             api::find_condition(other->status(), "NamesAccepted").status() == "False";
