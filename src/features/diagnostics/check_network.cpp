@@ -130,19 +130,21 @@ std::string no_endpoints_reason(const Cluster& cluster, corev1::Service service)
 
 void report_ingress(const Cluster& cluster, networkingv1::Ingress ingress, CheckResults& results) {
   std::string failure;
-  for (const auto rule : ingress.spec().rules()) {
-    for (const auto path : rule.http().paths()) {
-      const std::string& name = path.backend().service().name();
-      const auto service = find_object(cluster.services, ingress.ns(), name);
-      if (path.backend().has_resource()) {
-        failure = "its resource backend is not a Service";
-      } else if (!service) {
-        failure = "there is no Service " + name;
-      } else if (const std::string reason = no_endpoints_reason(cluster, *service);
-                 !reason.empty()) {
-        failure = "Service " + name + " has no ready endpoints: " + reason;
-      }
+  const auto check_backend = [&](networkingv1::IngressBackend backend) {
+    const std::string& name = backend.service().name();
+    const auto service = find_object(cluster.services, ingress.ns(), name);
+    if (backend.has_resource()) {
+      failure = "its resource backend is not a Service";
+    } else if (!service) {
+      failure = "there is no Service " + name;
+    } else if (const std::string reason = no_endpoints_reason(cluster, *service); !reason.empty()) {
+      failure = "Service " + name + " has no ready endpoints: " + reason;
     }
+  };
+  if (const auto backend = ingress.spec().default_backend(); backend.is_set())
+    check_backend(backend);
+  for (const auto rule : ingress.spec().rules()) {
+    for (const auto path : rule.http().paths()) check_backend(path.backend());
   }
   for (const auto tls : ingress.spec().tls()) {
     const std::string& name = tls.secret_name();
@@ -220,6 +222,10 @@ void report_cluster(const Cluster& cluster, CheckResults& results) {
   for (const auto& service : cluster.services) {
     const std::string reason = no_endpoints_reason(cluster, *service);
     const std::string subject = "Service " + service->key().to_string();
+    if (service->spec().type() == corev1::ServiceType::kExternalName) {
+      results.report(true, subject + " is an alias for " + service->spec().external_name());
+      continue;
+    }
     results.report(reason.empty(),
                    reason.empty() ? subject + " has endpoints" : subject + ": " + reason);
     const bool pending = service->spec().type() == corev1::ServiceType::kLoadBalancer &&
@@ -246,6 +252,13 @@ struct EndpointRef {
   }
 };
 
+// Headless and ExternalName Services only provide a name, so any port can be used with them.
+bool accepts_port(corev1::Service service, std::uint16_t port) {
+  const auto spec = service.spec();
+  if (spec.cluster_ip().empty() || spec.cluster_ip() == "None") return true;
+  return std::ranges::any_of(spec.ports(), [&](corev1::ServicePort p) { return p.port() == port; });
+}
+
 // The port of the pod that a Service's port targets.
 std::uint16_t target_port(corev1::Service service, corev1::Pod pod, std::uint16_t port) {
   for (const auto p : service.spec().ports()) {
@@ -260,7 +273,7 @@ std::uint16_t target_port(corev1::Service service, corev1::Pod pod, std::uint16_
     }
     return static_cast<std::uint16_t>(p.port());
   }
-  return 0;
+  return port;
 }
 
 void report_path(const Cluster& cluster, const std::string& from, const std::string& to,
@@ -274,6 +287,10 @@ void report_path(const Cluster& cluster, const std::string& from, const std::str
   const auto service = find_object(cluster.services, destination.ns, destination.name);
   Objects<corev1::Pod> targets;
   if (service) {
+    if (destination.port != 0 && !accepts_port(*service, destination.port)) {
+      return results.report(false, "Service " + service->key().to_string() + " has no port " +
+                                       std::to_string(destination.port));
+    }
     targets = selected_pods(cluster, *service);
     const std::string reason = no_endpoints_reason(cluster, *service);
     if (!reason.empty())
