@@ -103,10 +103,13 @@ void describe_probe(Description& out, const char* label, corev1::Probe probe) {
                   probe.success_threshold(), probe.failure_threshold()));
 }
 
-// Resolves a downward API field path, such as "metadata.name" or "status.podIP".
+// Resolves a downward API field path, such as "status.podIP" or "metadata.labels['app']".
 std::string resolve_field_path(corev1::Pod pod, const std::string& path) {
   const Value* value = &pod.json();
-  for (std::string_view rest = path; !rest.empty();) value = &(*value)[next_token(rest, '.')];
+  std::string_view subscript = path;
+  for (std::string_view rest = next_token(subscript, '['); !rest.empty();)
+    value = &(*value)[next_token(rest, '.')];
+  if (!subscript.empty()) value = &(*value)[trim(subscript, "']")];
   return value->as_string();
 }
 
@@ -126,6 +129,10 @@ void describe_env_var(Description& out, corev1::EnvVar variable, corev1::Pod pod
     out.field(3, name, fmt::format("({})", source.resource_field_ref().resource()));
   } else if (source.has_secret_key_ref()) {
     describe_key(source.secret_key_ref(), "in secret");
+  } else if (const auto file = source.file_key_ref(); file.is_set()) {
+    out.field(3, name,
+              fmt::format("<set to the key '{}' in file '{}' of volume '{}'>\tOptional: {}",
+                          file.key(), file.path(), file.volume_name(), file.optional()));
   } else if (source.is_set()) {
     describe_key(source.config_map_key_ref(), "of config map");
   } else {
