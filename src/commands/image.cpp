@@ -204,8 +204,9 @@ Task<Result<api::Value>> call_local_cluster(Env env, Arguments args, NodeCall ca
   for (const std::string& node : nodes) {
     const Result<api::Value> response = co_await call_node(client.get(), node, call);
     if (!response && (!any_node || response.error().code != Code::not_found)) co_return response;
-    if (!merged) merged = response ? Result<api::Value>(api::Value::object()) : response;
+    if (!merged && !response) merged = response;
     if (!response) continue;
+    if (!merged) merged = api::Value::object({{"items", api::Value::array()}});
     for (const api::Value& image : (*response)["items"].items()) {
       const api::Value& names = image["tags"].empty() ? image["id"] : image["tags"];
       if (seen.insert(api::to_json(names)).second) merged->member("items").push_back(image);
