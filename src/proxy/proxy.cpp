@@ -435,13 +435,13 @@ Task<bool> Proxy::State::write(Table* table, bool full_sync) {
   } else {
     add_changes();
   }
-  auto udp = table->take_udp_changes();
   if (!batch.empty()) {
     const auto started = env.clock->now();
     const bool done = co_await apply(std::move(batch), full_sync, ip.v6);
     record_sync_duration(started);
     if (!done) co_return false;
   }
+  auto udp = table->take_udp_changes();
   if (!udp.empty()) co_await clear_conntrack(ip.v6, std::move(udp));
   if (table->apiserver()) co_await apiserver_connections.sync(*table->apiserver());
   co_return true;

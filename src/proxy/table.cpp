@@ -67,13 +67,20 @@ void Table::record_udp(Port& port) {
 }
 
 Changes Table::take_everything() {
-  for (const auto& [id, port] : ports_) {
-    if (!port.udp.live.empty()) udp_changes_.push_back(port.udp);
-  }
-  for (const auto& [key, ports] : pods_) {
-    for (const PodPort& port : ports) record_udp(port, true);
-  }
+  all_udp_changed_ = true;
   return ruleset_.take_everything();
+}
+
+std::vector<UdpFrontends> Table::take_udp_changes() {
+  if (std::exchange(all_udp_changed_, false)) {
+    for (const auto& [id, port] : ports_) {
+      if (!port.udp.live.empty()) udp_changes_.push_back(port.udp);
+    }
+    for (const auto& [key, ports] : pods_) {
+      for (const PodPort& port : ports) record_udp(port, true);
+    }
+  }
+  return std::exchange(udp_changes_, {});
 }
 
 void Table::remove_port(const std::string& id) {

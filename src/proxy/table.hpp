@@ -45,7 +45,7 @@ class Table {
   // Also marks all UDP ports as changed, because flows may have begun while the table was missing.
   Changes take_everything();
   // UDP ports whose frontends or endpoints changed since the last call.
-  std::vector<UdpFrontends> take_udp_changes() { return std::exchange(udp_changes_, {}); }
+  std::vector<UdpFrontends> take_udp_changes();
   // The Service default/kubernetes as of the last time that it had endpoints in this family.
   const std::optional<ApiServerPort>& apiserver() const noexcept { return apiserver_; }
 
@@ -87,6 +87,7 @@ class Table {
   std::map<api::NamespacedName, std::size_t> large_services_;         // estimated elements
   HealthMap health_;
   std::vector<UdpFrontends> udp_changes_;
+  bool all_udp_changed_ = false;
   std::optional<ApiServerPort> apiserver_;
   std::uint32_t next_pool_ = 1;
   std::size_t endpoints_ = 0;
