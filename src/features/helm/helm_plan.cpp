@@ -28,7 +28,7 @@ std::string content_name(HelmChart chart) { return "chart-content-" + chart.name
 
 // Uninstall objects have no owner, because the chart's deletion may be waiting for its dependents.
 template <class T>
-Document<T> owned_object(const api::Object& chart, const std::string& name) {
+Document<T> object_for_chart(const api::Object& chart, const std::string& name) {
   Document<T> object;
   const auto metadata = object.edit().metadata().set_name(name).set_namespace(chart.ns());
   metadata.labels().set(kHelmChartLabel, chart.name());
@@ -217,7 +217,7 @@ void add_credentials(Editor<corev1::PodSpec> pod, HelmChartSpec spec) {
 class Values {
  public:
   explicit Values(const api::Object& chart)
-      : secret_(owned_object<corev1::Secret>(chart, values_name(view_of(chart)))) {
+      : secret_(object_for_chart<corev1::Secret>(chart, values_name(view_of(chart)))) {
     // The empty map and list are part of the hash.
     const Value no_data = Value::object();
     secret_.edit().set_type(kValuesType).set_data(api::MapView<std::string>(no_data));
@@ -311,7 +311,7 @@ Document<api::batchv1::Job> make_job(const api::Object& chart, const std::string
   *hash = "SHA256=" + pki::sha256_hex(*hash);
   pod.edit().metadata().annotations().set(kConfigHashAnnotation, *hash);
   require_real_node(pod.edit().spec());
-  auto job = owned_object<api::batchv1::Job>(chart, name);
+  auto job = object_for_chart<api::batchv1::Job>(chart, name);
   job.edit().metadata().annotations().set(kConfigHashAnnotation, *hash);
   job.edit().spec().set_backoff_limit(backoff_limit.as_int(1000)).set_template(std::move(pod));
   return job;
@@ -321,7 +321,7 @@ Document<api::batchv1::Job> make_job(const api::Object& chart, const std::string
 std::vector<Value> account_objects(const api::Object& chart) {
   const std::string account = helm_account_name(view_of(chart));
   std::vector<Value> out;
-  out.push_back(owned_object<corev1::ServiceAccount>(chart, account).release());
+  out.push_back(object_for_chart<corev1::ServiceAccount>(chart, account).release());
   if (!helm_is_privileged(view_of(chart))) return out;
   Document<api::rbacv1::ClusterRoleBinding> binding;
   const auto metadata = binding.edit().metadata().set_name(helm_binding_name(view_of(chart)));
@@ -382,7 +382,7 @@ HelmJobPlan plan_install(const api::Object& chart, HelmChartConfig config,
   values.add(config.spec(), "1", "HelmChartConfig");
   if (!spec.repo_ca().empty()) values.put("RepoCA", "ca-file.pem", spec.repo_ca());
 
-  auto content = owned_object<corev1::ConfigMap>(chart, content_name(view));
+  auto content = object_for_chart<corev1::ConfigMap>(chart, content_name(view));
   if (const std::string& archive = spec.chart_content(); !archive.empty()) {
     content.edit().data().set(chart.name() + ".tgz.base64", archive);
   }

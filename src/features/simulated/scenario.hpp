@@ -25,7 +25,7 @@ struct SimScenario {
   std::vector<SimEvent> events;  // by time
 };
 
-// Manifest paths are relative to the file. Fails with a one-line bad_request.
+// Manifest paths are relative to the file.
 Result<SimScenario> read_scenario(const std::string& path);
 
 }  // namespace skiff::simulated

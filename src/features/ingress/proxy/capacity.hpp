@@ -1,4 +1,4 @@
-// Sizes the proxy for the machine that it runs on.
+// Limits on the number and size of the upgraded connections that the proxy keeps.
 #pragma once
 
 #include <cstddef>
