@@ -20,14 +20,14 @@ std::vector<firewall::Port> ports_for_nodes(const process::ServerOptions& option
 }
 
 // The first internal IP of each other node, up to a fixed number.
-std::vector<netlink::IpAddress> other_node_ips(const client::Informer& nodes,
+std::vector<netlink::IpAddress> other_node_ips(client::TypedInformer<api::corev1::Node> nodes,
                                                const std::string& own_name) {
   constexpr std::size_t kMaxNodes = 16;
   std::vector<netlink::IpAddress> out;
-  for (const auto& [key, node] : nodes.all()) {
+  for (const auto node : nodes.all()) {
     if (out.size() == kMaxNodes) break;
-    if (node->name() == own_name || wellknown::is_simulated(node->root())) continue;
-    for (const auto entry : api::corev1::Node(node->root()).status().addresses()) {
+    if (node->name() == own_name || wellknown::is_simulated(node->json())) continue;
+    for (const auto entry : node->status().addresses()) {
       const auto address = netlink::IpAddress::parse(entry.address());
       if (entry.type() != "InternalIP" || !address) continue;
       out.push_back(*address);
@@ -52,11 +52,11 @@ sys::Finding check_blocked_ports(const process::ServerOptions& options) {
 }
 
 Task<void> watch_blocked_ports(Env env, const process::ServerOptions* options,
-                               const client::Informer* nodes,
+                               client::TypedInformer<api::corev1::Node> nodes,
                                std::shared_ptr<NodeProblems::Problem> out) {
   constexpr Duration kPeriod = 10s, kPausePerRule = 5ms;
   for (;;) {
-    const firewall::NodeTraffic traffic{other_node_ips(*nodes, options->node_name),
+    const firewall::NodeTraffic traffic{other_node_ips(nodes, options->node_name),
                                         ports_for_nodes(*options), false};
     Result<firewall::Report> report = firewall::Report();
     auto inspect = [traffic] { return firewall::inspect_ports(traffic); };

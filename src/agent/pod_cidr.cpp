@@ -16,9 +16,9 @@ constexpr Duration kPodCidrRetry = 5s;
 
 }  // namespace
 
-Ranges pod_cidrs_of(const api::Object& node) {
+Ranges pod_cidrs_of(api::corev1::Node node) {
   Ranges out;
-  for (const std::string& text : api::corev1::Node(node.root()).spec().pod_cidrs()) {
+  for (const std::string& text : node.spec().pod_cidrs()) {
     const auto range = netlink::Prefix::parse(text);
     if (range && out.of(range->address.v6) == nullptr) out.list.push_back(*range);
   }
@@ -29,12 +29,12 @@ PodCidr::PodCidr(Env env, client::Client& client, client::InformerFactory& infor
                  std::string node_name, std::string file, Open open)
     : env_(env),
       client_(client),
-      nodes_(informers.get(kNodes)),
+      nodes_(informers),
       node_name_(std::move(node_name)),
       file_(std::move(file)),
       open_(std::move(open)),
       changed_(env.executor) {
-  nodes_.add_handler([this](const client::ObjectPtr&, const client::ObjectPtr& now) {
+  nodes_.add_handler([this](const auto&, const auto& now) {
     if (now && now->name() == node_name_) on_node_changed(*now);
   });
 }
@@ -66,7 +66,7 @@ Task<Result<void>> PodCidr::begin() {
   if (known.empty()) {
     const client::Ref own = kNodes.at("", node_name_);
     const auto node = co_await client_.get(own);
-    if (node) known = pod_cidrs_of(**node);
+    if (node) known = pod_cidrs_of(api::corev1::Node((*node)->root()));
   }
   if (known.empty()) co_return Result<void>();
   SKIFF_CO_CHECK(co_await open_(known));
@@ -75,7 +75,7 @@ Task<Result<void>> PodCidr::begin() {
   co_return Result<void>();
 }
 
-void PodCidr::on_node_changed(const api::Object& node) {
+void PodCidr::on_node_changed(api::corev1::Node node) {
   Ranges ranges = pod_cidrs_of(node);
   if (ranges.empty() || ranges == desired_) return;
   desired_ = std::move(ranges);

@@ -39,7 +39,7 @@ api::Value NodeProblems::current() const {
 }
 
 Task<void> NodeProblems::run() {
-  if (nodes_ == nullptr) co_return;
+  if (!nodes_) co_return;
   const client::Ref ref = client::resources::kNodes.at("", node_name_);
   const TimePoint registered_by = env_.clock->now() + kProblemsPeriod;
   for (;;) {
@@ -56,7 +56,7 @@ Task<void> NodeProblems::run() {
                  {{"address", overlap}});
     }
     overlap_ = overlap;
-    const api::Ptr<api::corev1::Node> node(nodes_->get("", node_name_));
+    const auto node = nodes_->get("", node_name_);
     node_expected_ = node_expected_ || node || env_.clock->now() >= registered_by;
     const api::Value problems = current();
     const std::string text = problems.empty() ? "" : api::to_json(problems);
@@ -73,10 +73,10 @@ Task<void> NodeProblems::run() {
 }
 
 void NodeProblems::append_unpublished(api::Value& warnings) const {
-  if (nodes_ != nullptr && (!node_expected_ || nodes_->get("", node_name_))) return;
+  if (nodes_ && (!node_expected_ || nodes_->get("", node_name_))) return;
   const api::Value problems = current();
   for (const api::Value& problem : problems.items()) warnings.push_back(problem);
-  if (nodes_ == nullptr) return;
+  if (!nodes_) return;
   warnings.push_back(problem_value(
       "node " + node_name_ + " is not registered, so no pods run on it",
       "if the Node was deleted, restart skiff there; otherwise its log has the cause"));

@@ -189,7 +189,7 @@ Task<Result<void>> Worker::make(const membership::Identity& identity) {
 void Worker::add_problem_sources() {
   client::ListOptions readable;  // upstream's Node authorizer lets a node read only itself
   if (options_.kubelet_only()) readable.field_selector = "metadata.name=" + options_.node_name;
-  problems_.expect_node(informers_.get(client::resources::kNodes, readable));
+  problems_.expect_node(client::TypedInformer<api::corev1::Node>(informers_, readable));
   if (options_.kubelet_only() && kubelet_options_.cluster_dns.empty()) {
     const NodeProblems::Problem problem{
         "pods use the host's name servers, because there is no Service kube-system/kube-dns",
@@ -273,8 +273,8 @@ Task<Result<void>> Worker::start(TaskGroup& group) {
     tasks.spawn("node problems", problems_.run());
     if (test_pods_) tasks.spawn("test pods", test_pods_->remove_expired());
     if (!runtime_ || !nftables_) return;
-    const client::Informer& nodes = informers_.get(client::resources::kNodes);
-    tasks.spawn("blocked ports", watch_blocked_ports(env_, &options_, &nodes, blocked));
+    const client::TypedInformer<api::corev1::Node> nodes(informers_);
+    tasks.spawn("blocked ports", watch_blocked_ports(env_, &options_, nodes, blocked));
   });
   if (images_open_) {
     supervise(env_, "image-preload", group, [this](TaskGroup& tasks) {

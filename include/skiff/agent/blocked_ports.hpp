@@ -14,7 +14,7 @@ sys::Finding check_blocked_ports(const process::ServerOptions& options);
 // Keeps `out` up to date for the other nodes in `nodes`. A single node may keep its ports closed.
 // Runs until cancelled.
 Task<void> watch_blocked_ports(Env env, const process::ServerOptions* options,
-                               const client::Informer* nodes,
+                               client::TypedInformer<api::corev1::Node> nodes,
                                std::shared_ptr<NodeProblems::Problem> out);
 
 }  // namespace skiff::agent

@@ -5,8 +5,9 @@
 #include <functional>
 #include <string>
 
+#include "skiff/api/views/core.hpp"
 #include "skiff/base/env.hpp"
-#include "skiff/client/informer.hpp"
+#include "skiff/client/typed_informer.hpp"
 #include "skiff/linux/ranges.hpp"
 
 namespace skiff::agent {
@@ -30,12 +31,12 @@ class PodCidr {
  private:
   netlink::Ranges load_saved() const;  // empty if none are saved
   Task<void> save(netlink::Ranges ranges);
-  void on_node_changed(const api::Object& node);
+  void on_node_changed(api::corev1::Node node);
   Task<void> follow();
 
   Env env_;
   client::Client& client_;
-  client::Informer& nodes_;
+  client::TypedInformer<api::corev1::Node> nodes_;
   std::string node_name_;
   std::string file_;
   Open open_;
@@ -45,6 +46,6 @@ class PodCidr {
 };
 
 // Returns a Node's pod CIDRs.
-netlink::Ranges pod_cidrs_of(const api::Object& node);
+netlink::Ranges pod_cidrs_of(api::corev1::Node node);
 
 }  // namespace skiff::agent

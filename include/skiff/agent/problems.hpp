@@ -3,10 +3,12 @@
 #pragma once
 
 #include <functional>
+#include <optional>
 #include <string>
 #include <vector>
 
-#include "skiff/client/informer.hpp"
+#include "skiff/api/views/core.hpp"
+#include "skiff/client/typed_informer.hpp"
 #include "skiff/linux/check.hpp"
 #include "skiff/linux/ranges.hpp"
 
@@ -32,7 +34,7 @@ class NodeProblems {
   // Also reports addresses of the host in these ranges.
   void report_overlap_with(const netlink::Ranges& ranges) { reserved_.push_back(ranges); }
   // Call if this node has a kubelet, before the informers start.
-  void expect_node(client::Informer& nodes) { nodes_ = &nodes; }
+  void expect_node(client::TypedInformer<api::corev1::Node> nodes) { nodes_ = nodes; }
 
   // Keeps the annotation up to date. Runs until cancelled.
   Task<void> run();
@@ -45,7 +47,7 @@ class NodeProblems {
   Env env_;
   client::Client& client_;
   std::string node_name_;
-  client::Informer* nodes_ = nullptr;
+  std::optional<client::TypedInformer<api::corev1::Node>> nodes_;
   std::vector<std::function<Problem()>> sources_;
   std::vector<netlink::Ranges> reserved_;
   std::string overlap_;
