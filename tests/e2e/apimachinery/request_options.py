@@ -13,6 +13,7 @@ harness.enter_namespace()
 
 CORE = "/api/v1/namespaces/default/"
 MAPS, POD, TOKEN = CORE + "configmaps", CORE + "pods/a", CORE + "serviceaccounts/default/token"
+DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 BOATS = "/apis/x.io/v1/namespaces/default/boats"
 TYPES = {MAPS: {"apiVersion": "v1", "kind": "ConfigMap"}, BOATS: {"apiVersion": "x.io/v1", "kind": "Boat"}}
 POD_SPEC = {"containers": [{"name": "a", "image": "a"}]}
@@ -25,18 +26,29 @@ def named(name, **metadata):
     return {"metadata": {"name": name, **metadata}}
 
 
-def start():
-    cluster.start()
+def merge(status, path, body):
+    return cluster.expect(status, "PATCH", path, body, headers={"Content-Type": "application/merge-patch+json"})
+
+
+def define(kind, subresources, properties, **names):
+    plural = kind.lower() + "s"
+    schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": True, "properties": properties}
     version = {
         "name": "v1",
         "served": True,
         "storage": True,
-        "subresources": {"status": {}},
-        "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}},
+        "subresources": subresources,
+        "schema": {"openAPIV3Schema": schema},
     }
-    spec = {"group": "x.io", "scope": "Namespaced", "names": {"kind": "Boat", "plural": "boats"}, "versions": [version]}
-    definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-    cluster.expect(201, "POST", definitions, {**named("boats.x.io"), "spec": spec})
+    names.update(kind=kind, plural=plural)
+    spec = {"group": "x.io", "scope": "Namespaced", "names": names, "versions": [version]}
+    cluster.expect(201, "POST", DEFINITIONS, {**named(plural + ".x.io"), "spec": spec})
+    return "/apis/x.io/v1/namespaces/default/" + plural
+
+
+def start():
+    cluster.start()
+    define("Boat", {"status": {}}, {}, shortNames=["bt"])
     wait_for("the CRD", lambda: cluster.request("GET", BOATS)[0] == 200)
     cluster.expect(201, "POST", CORE + "serviceaccounts", named("default"))
     cluster.expect(201, "POST", CORE + "pods", {**named("a"), "spec": POD_SPEC})
@@ -195,6 +207,55 @@ def json_patches():
     )
 
 
+def service_fields_are_cleared_when_they_no_longer_apply():
+    ports = [{"name": "a", "port": 1}, {"name": "b", "port": 2}]
+    spec = {"type": "NodePort", "ports": ports, "externalIPs": ["192.0.2.1"], "externalTrafficPolicy": "Local"}
+    spec = cluster.expect(201, "POST", CORE + "services", {**named("a"), "spec": spec})["spec"]
+    spec = merge(200, CORE + "services/a", {"spec": {"type": "ClusterIP", "ports": spec["ports"][:1]}})["spec"]
+    check(spec["externalTrafficPolicy"] == "Local" and "nodePort" not in spec["ports"][0], spec)
+    spec = merge(200, CORE + "services/a", {"spec": {"externalIPs": None}})["spec"]
+    check("externalTrafficPolicy" not in spec, spec)
+
+
+def a_health_check_port_is_not_shared():
+    ports = {"ports": [{"port": 1, "nodePort": 30001}]}
+    spec = {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "healthCheckNodePort": 30001}
+    refused = 500 if isinstance(cluster, upstream.UpstreamCluster) else 422
+    cluster.expect(refused, "POST", CORE + "services", {**named("b"), "spec": {**spec, **ports}})
+    cluster.expect(
+        201, "POST", CORE + "services", {**named("b"), "spec": {**spec, "ports": [{"port": 1, "nodePort": 30002}]}}
+    )
+    merge(422, CORE + "services/b", {"spec": ports})
+
+
+def a_resize_keeps_the_metadata():
+    metadata = merge(200, POD + "/resize", named("a", labels={"a": "b"}, finalizers=["x.io/a"]))["metadata"]
+    check("labels" not in metadata and "finalizers" not in metadata, metadata)
+
+
+def a_custom_resource_with_only_a_scale_subresource():
+    scale = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
+    spec = {"type": "object", "properties": {"replicas": {"type": "integer", "maximum": 3}}}
+    fleets = define("Fleet", {"scale": scale}, {"spec": spec})
+    wait_for("the CRD", lambda: cluster.request("GET", fleets)[0] == 200)
+    cluster.expect(
+        201, "POST", fleets, {"apiVersion": "x.io/v1", "kind": "Fleet", **named("a"), "spec": {"replicas": 1}}
+    )
+    metadata = merge(200, fleets + "/a", {"status": {"replicas": 1}})["metadata"]
+    check(metadata["generation"] == 2, metadata)
+    for status, replicas in (422, 4), (200, 3):
+        merge(status, fleets + "/a/scale", {"spec": {"replicas": replicas}})
+
+
+def a_crd_gets_a_name_that_an_update_frees():
+    boots = define("Boot", {}, {}, shortNames=["bt"])
+    wait_for(
+        "the conflict", lambda: "ShortNamesConflict" in str(cluster.expect(200, "GET", DEFINITIONS + "/boots.x.io"))
+    )
+    merge(200, DEFINITIONS + "/boats.x.io", {"spec": {"names": {"shortNames": None}}})
+    wait_for("the CRD", lambda: cluster.request("GET", boots)[0] == 200)
+
+
 def reads():
     check(cluster.expect(200, "GET", MAPS + "/a?watch=true")["kind"] == "ConfigMap", "only a collection is watched")
     for status, query in (400, "limit="), (400, "timeoutSeconds=x"), (422, "sendInitialEvents=true"):
@@ -217,6 +278,11 @@ sys.exit(
             reviews_are_decoded,
             new_objects,
             json_patches,
+            service_fields_are_cleared_when_they_no_longer_apply,
+            a_health_check_port_is_not_shared,
+            a_resize_keeps_the_metadata,
+            a_custom_resource_with_only_a_scale_subresource,
+            a_crd_gets_a_name_that_an_update_frees,
             reads,
         ],
         cluster,

@@ -326,6 +326,47 @@ def delete_times_out():
     check(code == 1 and out.count("deleted") == 2 and "timed out" in errors, out + errors)
 
 
+def skiff_kubectl(line, data=""):
+    """Returns the output and the errors."""
+    return "".join(run([cluster.skiff, "kubectl"], "ours00", line, data)[1:])
+
+
+def create_idle_pod(name, app, env=(), **spec):
+    metadata = {"name": name, "namespace": "ours00", "labels": {"app": app}}
+    spec.update(schedulerName="none", containers=[{"name": "a", "image": "a", "env": env}])
+    cluster.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+
+
+def a_forced_replacement_waits_for_the_deletion():
+    output = skiff_kubectl(
+        "replace --force --timeout=200ms -f -", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: held-a}"
+    )
+    check("timed out" in output, output)
+
+
+def logs_prefers_a_scheduled_pod():
+    cluster.kubectl("create", "-n", "ours00", "service", "clusterip", "idle", "--tcp=80")
+    create_idle_pod("idle-a", "idle")
+    create_idle_pod("idle-b", "idle", nodeName="absent")
+    output = skiff_kubectl("logs service/idle")
+    check("using pod/idle-b" in output, output)
+
+
+def immediate_deletion_requires_force():
+    create_idle_pod("bound", "bound", nodeName="unreachable")
+    skiff_kubectl("delete pod bound --grace-period=0 --wait=false")
+    metadata = cluster.json("get", "-n", "ours00", "pod", "bound")["metadata"]
+    check(metadata["deletionGracePeriodSeconds"] == 1, metadata)
+
+
+def describe_resolves_labels_in_variables():
+    create_idle_pod(
+        "env", "blue", [{"name": "APP", "valueFrom": {"fieldRef": {"fieldPath": "metadata.labels['app']"}}}]
+    )
+    output = skiff_kubectl("describe pod env")
+    check("APP: blue" in output, output)
+
+
 STEPS = [
     start,
     output_matches_kubectl,
@@ -334,5 +375,9 @@ STEPS = [
     built_in_kinds_win_over_custom_ones,
     an_empty_type_is_refused,
     delete_times_out,
+    a_forced_replacement_waits_for_the_deletion,
+    logs_prefers_a_scheduled_pod,
+    immediate_deletion_requires_force,
+    describe_resolves_labels_in_variables,
 ]
 raise SystemExit(harness.run_steps("kubectl verbs", STEPS, cluster))

@@ -172,6 +172,8 @@ def check_network_explains_policies_for_dns():
     system = [{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}}}]
     check(resolves({"to": system}) and not resolves(), "a wrong explanation")
     cluster.kubectl("delete", "networkpolicy", "usual")
+    args = ["check", "network", "client", "web:81", "--kubeconfig", str(cluster.kubeconfig)]
+    check("has no port 81" in cluster.skiff_command(*args, ok=False).stdout, "a port that the Service lacks passed")
 
 
 def network_policies_get_a_warning():

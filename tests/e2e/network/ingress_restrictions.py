@@ -396,6 +396,9 @@ def main():
         check(get("gateway", tls=True)[0] == 403, "client certificate validation without a CA")
         check(get("gateway")[0] == 200, "other rules and listeners are served")
         check_reported(["Middleware/auth", "tls.options"], warnings, "TrafficRefused")
+        spec = {"parentRefs": [{"kind": "ListenerSet", "name": "later"}], "rules": [{"filters": filters}]}
+        warnings = create(resource(version, "HTTPRoute", "of-set", spec=spec))
+        check("Middleware/auth" in warnings, "no warning for the route of a ListenerSet")
 
     return run_steps(
         "ingress_restrictions",
