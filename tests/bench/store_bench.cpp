@@ -238,7 +238,7 @@ void idle_hour(const std::string& directory) {
   env.clock = &clock;
   auto log = open_sqlite_log(env, {.path = directory + "/idle"});
   std::optional<Result<std::unique_ptr<Store>>> opened;
-  bench.tasks.spawn("open", Bench::keep(Store::open(env, std::move(*log), {}), &opened));
+  bench.tasks.spawn("open", Bench::store_result(Store::open(env, std::move(*log), {}), &opened));
   bench.io.run();
   auto store = std::move(**opened);
   for (int i = 0; i < 500; ++i) (void)bench.run(store->commit(one_op(i, 2000, false)));
@@ -328,7 +328,7 @@ void fan_out(const char* name, int watchers, bool by_attribute, int commits) {
           {"spec.nodeName", "node-" + std::to_string((c * 20 + i) % watchers)}};
     }
     std::optional<std::vector<Result<ItemPtr>>> out;
-    bench.tasks.spawn("commit", Bench::keep(store->commit(std::move(batch)), &out));
+    bench.tasks.spawn("commit", Bench::store_result(store->commit(std::move(batch)), &out));
     bench.io.restart();
     while (bench.io.poll() > 0) {
     }

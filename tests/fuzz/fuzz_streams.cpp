@@ -153,7 +153,8 @@ struct Node {
   ImagePuller puller{loop.env, api, images, objects, events, options};
   StatusWriter statuses{loop.env, api};
   http::Client probes{loop.env};
-  client::Informer services{loop.env, api, client::resources::kServices};
+  client::Informer service_informer{loop.env, api, client::resources::kServices};
+  client::TypedInformer<api::corev1::Service> services{service_informer};
   std::map<std::string, std::string> allocatable;
   AllocationManager allocations{allocatable};
   PressureSet pressures;
