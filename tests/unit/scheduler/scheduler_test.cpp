@@ -298,6 +298,28 @@ TEST_CASE("a WaitForFirstConsumer PVC gets a node that can provide its volume") 
   CHECK(notified("disks") == "n3");
 }
 
+TEST_CASE("no node is selected for a static volume that is being deleted") {
+  Fixture f;
+  const auto add = [&](const client::Ref& at, const std::string& text) {
+    REQUIRE(f.api.create_now(at, api::parse_yaml(text).value()).has_value());
+  };
+  const client::Ref classes{"storage.k8s.io", "v1", "storageclasses"};
+  const client::Ref volume = client::resources::kPersistentVolumes.at("", "v");
+  const client::Ref claim = client::resources::kPersistentVolumeClaims.at("a", "c");
+  add(classes,
+      "{metadata: {name: static}, provisioner: kubernetes.io/no-provisioner, volumeBindingMode: "
+      "WaitForFirstConsumer}");
+  add(volume, "{metadata: {name: v, finalizers: [a.test/keep]}, spec: {storageClassName: static}}");
+  REQUIRE(f.api.remove_now(volume).has_value());
+  add(claim, "{metadata: {name: c, namespace: a}, spec: {storageClassName: static}}");
+  f.add_node("n1", "{zone: one}");
+  f.add_pod("p", "{volumes: [{name: d, persistentVolumeClaim: {claimName: c}}]}");
+  f.start();
+  f.loop.run(5s);
+  const auto object = f.api.find(claim);
+  CHECK(object->annotations()["volume.kubernetes.io/selected-node"].as_string().empty());
+}
+
 TEST_CASE("a pod keeps its place while its volume is provisioned") {
   Fixture f;
   const auto yaml = [](const std::string& text) { return api::parse_yaml(text).value(); };
