@@ -126,8 +126,9 @@ Task<Result<void>> PvcBinder::sync_unbound_claim(Ptr<Pvc> claim, Outcome* outcom
   if (!selected.empty() && !node) co_return co_await reschedule(claim, outcome);
   std::vector<Ptr<Pv>> candidates = volumes_.by_index(kByClaim, claim->key().to_string());
   std::vector<Ptr<Pv>> contended;
-  const bool waits = !node && storage_class->volume_binding_mode() ==
-                                  api::storagev1::VolumeBindingMode::kWaitForFirstConsumer;
+  const bool delayed = storage_class->volume_binding_mode() ==
+                       api::storagev1::VolumeBindingMode::kWaitForFirstConsumer;
+  const bool waits = delayed && !node;
   if (!waits) {
     for (Ptr<Pv>& v : volumes_.by_index(kByClass, class_name)) {
       (chosen_.contains(v->name()) ? contended : candidates).push_back(std::move(v));
@@ -150,6 +151,8 @@ Task<Result<void>> PvcBinder::sync_unbound_claim(Ptr<Pvc> claim, Outcome* outcom
   }
   const std::string& provisioner = storage_class->provisioner();
   if (provisioner.empty() || provisioner == kNoProvisioner) {
+    // The scheduler does not reserve volumes, so another PVC may have taken the one that it saw.
+    if (delayed) co_return co_await reschedule(claim, outcome);
     event(*claim, "Normal", "FailedBinding",
           "no persistent volumes available for this claim and no storage class is set");
     co_return Result<void>();
@@ -169,7 +172,7 @@ Task<Result<void>> PvcBinder::sync_unbound_claim(Ptr<Pvc> claim, Outcome* outcom
   co_return Result<void>();
 }
 
-// The node that was chosen is gone: the scheduler chooses another.
+// The node that was chosen is gone or has no volume left: the scheduler chooses another.
 Task<Result<void>> PvcBinder::reschedule(Ptr<Pvc> claim, Outcome* outcome) {
   Document next(*claim);
   next.edit().metadata().annotations().erase(kSelectedNode);

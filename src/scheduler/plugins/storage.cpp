@@ -65,7 +65,8 @@ Storage::Storage(client::InformerFactory& informers,
     if (current) changed("", "");
   });
   volumes_.add_index(kUnclaimedByClass, [](PersistentVolume volume) {
-    if (volume.spec().has_claim_ref()) return std::vector<std::string>();
+    // Only volumes that the binder accepts, or it would reject the selected node again and again.
+    if (volume.spec().has_claim_ref() || volume.deleting()) return std::vector<std::string>();
     return std::vector<std::string>{volume.spec().storage_class_name()};
   });
   claims_.add_handler([changed](const auto& previous, const auto& current) {
