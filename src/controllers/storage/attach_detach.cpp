@@ -117,8 +117,10 @@ class AttachDetachController final : public LoopController {
     std::vector<Attachable> out;
     for (const auto& pod : pods_.by_index(kPodsByNode, node)) {
       if (api::is_pod_terminal(*pod)) continue;
-      for (const std::string& claim : pvc_names(*pod)) {
-        const auto volume = volumes_.get("", claims_.get(pod->ns(), claim)->spec().volume_name());
+      for (const std::string& claim_name : pvc_names(*pod)) {
+        const Ptr<Pvc> claim = claims_.get(pod->ns(), claim_name);
+        if (!claim || !mounts_pvc(*pod, *claim)) continue;
+        const auto volume = volumes_.get("", claim->spec().volume_name());
         std::optional<Attachable> csi = attachable(*volume);
         if (!csi) continue;
         const auto driver = drivers_.get("", csi->driver);

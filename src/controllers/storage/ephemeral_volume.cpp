@@ -94,6 +94,14 @@ std::vector<std::string> pvc_keys(corev1::Pod pod) {
   return keys;
 }
 
+bool mounts_pvc(corev1::Pod pod, Pvc claim) {
+  return std::ranges::any_of(pod.spec().volumes(), [&](corev1::Volume volume) {
+    if (!volume.has_ephemeral())
+      return volume.persistent_volume_claim().claim_name() == claim.name();
+    return ephemeral_claim_name(pod, volume) == claim.name() && controlled_by(claim, pod.uid());
+  });
+}
+
 std::unique_ptr<Controller> make_ephemeral_volume(Context context, const Options&) {
   return std::make_unique<EphemeralVolumeController>(context);
 }

@@ -21,7 +21,7 @@ bool is_shut_down(corev1::Pod pod) {
 
 bool uses(corev1::Pod pod, Pvc claim) {
   // Kubelets refuse pods whose claim is being deleted: one without a node does not count.
-  if (pod.spec().node_name().empty()) return false;
+  if (pod.spec().node_name().empty() || !mounts_pvc(pod, claim)) return false;
   // In a foreground deletion the pod waits for the PVCs that it owns (ephemeral volumes, or those
   // of a scaled-down StatefulSet), so they must not wait for the pod.
   const auto is_pod = [&](metav1::OwnerReference owner) { return owner.uid() == pod.uid(); };
@@ -97,9 +97,9 @@ class PvcProtection final : public ProtectionController<Pvc> {
       auto protecting = ProtectionController::reconcile(key);
       co_return co_await std::move(protecting);
     }
-    const bool used =
-        std::ranges::any_of(pods_.by_index(kPodsByClaim, key.to_string()),
-                            [](const auto& pod) { return !api::is_pod_terminal(*pod); });
+    const bool used = std::ranges::any_of(
+        pods_.by_index(kPodsByClaim, key.to_string()),
+        [&](const auto& pod) { return !api::is_pod_terminal(*pod) && mounts_pvc(*pod, *claim); });
     Document status(claim->status());
     set_condition(status.edit(),
                   {"Unused", used ? "False" : "True", used ? "PodUsingPVC" : "NoPodsUsingPVC",
