@@ -158,6 +158,7 @@ TEST_CASE("key rotation re-encrypts all covered objects and retires the old key"
     loop.run(5s);
     CHECK(store->revision() == rewritten);  // the key is only used to decrypt
     REQUIRE(ok(finish(loop, encryption->add_key(key, true))));
+    REQUIRE(ok(finish(loop, encryption->add_key(key, true))));  // confirms the rotation
     loop.run(5s);
     CHECK(encryption->status()["encrypting"].as_string() != first);
     CHECK(encryption->status()["done"].as_bool());
@@ -203,6 +204,28 @@ TEST_CASE("a key that is not active yet is not retired, even after a restart") {
     }
     loop.run(std::chrono::hours(1));
     CHECK(encryption->status()["keys"].items().size() == 2);
+  }
+  close(loop, *store);
+}
+
+TEST_CASE("the old key is kept until all servers are known to use the new one") {
+  Loop loop;
+  const Directory directory;
+  const auto store = make_store(loop);
+  put(loop, *store, "/core/secrets/a/s");
+  const std::string key = pki::EncryptionKeys::generate(loop.random).to_text();
+  for (const bool confirmed : {false, true}) {
+    auto opened = Encryption::open(loop.env, options_in(directory));
+    REQUIRE(ok(opened));
+    const std::unique_ptr<Encryption> encryption = std::move(*opened);
+    Tasks tasks(loop);
+    encryption->start(tasks.group, *store, [](store::Revision) { return true; });
+    loop.run(5s);
+    REQUIRE(ok(finish(loop, encryption->add_key(key, true))));
+    loop.run(5s);
+    if (!confirmed) REQUIRE(ok(finish(loop, store->compact(store->revision()))));
+    loop.run(std::chrono::hours(1));
+    CHECK(encryption->status()["keys"].items().size() == (confirmed ? 1U : 2U));
   }
   close(loop, *store);
 }
