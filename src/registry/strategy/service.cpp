@@ -243,7 +243,8 @@ Result<int> allocate_port(const ServiceWrite& service, std::string_view field, i
 // Ports with the same number, such as for TCP and UDP, share a node port. `old` may be unset.
 Result<void> allocate_node_ports(const ServiceWrite& service, Spec old) {
   if (!may_have_node_ports(service.spec)) return {};
-  std::set<int> held = traffic_node_ports(old);
+  // An ExternalName Service may name node ports without holding them.
+  std::set<int> held = may_have_node_ports(old) ? traffic_node_ports(old) : std::set<int>();
   std::map<std::int64_t, int> by_port;
   const auto ports = service.edit.ports().items();
   for (std::size_t i = 0; i < ports.size(); ++i) {
