@@ -142,6 +142,8 @@ Task<Result<void>> encryption(Env env, AdminArguments arguments) {
   SKIFF_CO_CHECK(co_await send_to_all_servers(&servers, root + "/keys", std::move(text), false));
   body.set("encrypt", true);
   text = api::to_json(body);
+  SKIFF_CO_CHECK(co_await send_to_all_servers(&servers, root + "/keys", text, false));
+  // Servers keep their old keys until a second activation confirms that the first reached them all.
   co_return co_await send_to_all_servers(&servers, root + "/keys", std::move(text), true);
 }
 

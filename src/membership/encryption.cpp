@@ -210,6 +210,11 @@ Task<Result<void>> Encryption::add_key(std::string key, bool encrypt) {
   if (added.ids().front() != encryptor_->keys()->ids().front()) {
     progress_.rotating_to = added.ids().front();
     SKIFF_CO_CHECK(write_progress());
+  } else if (encrypt && progress_.rotating_to == added.ids().front()) {
+    // A second activation confirms that all servers use the key. Until now, some used older ones.
+    progress_.rotating_to.clear();
+    if (store_) progress_.revision = store_->revision();
+    co_return write_progress();
   }
   const pki::EncryptionKeys keys = encryptor_->keys()->with(added, encrypt);
   const std::string directory = directory_;

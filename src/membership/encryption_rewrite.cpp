@@ -117,7 +117,6 @@ Task<void> Encryption::rewrite() {
     progress_.encrypted_with = id;
     progress_.resources = resources_;
     progress_.revision = store_->revision();
-    if (progress_.rotating_to == id) progress_.rotating_to.clear();
     if (const auto ok = write_progress(); !ok) {
       log::warn("membership", "failed to save re-encryption progress", {{"error", ok.error()}});
     }
