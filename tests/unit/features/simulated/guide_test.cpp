@@ -4,8 +4,6 @@
 #include <skiff/client/resource.hpp>
 #include <skiff/simulated/cluster.hpp>
 
-namespace guide_test {
-
 // Whether three pods of the Deployment "web" in `manifest` are ready within a minute.
 bool becomes_ready(std::string_view manifest) {
   skiff::simulated::ClusterOptions options;
@@ -19,6 +17,8 @@ bool becomes_ready(std::string_view manifest) {
   };
   return cluster.run_until(is_ready, std::chrono::minutes(1));
 }
+
+namespace guide_test {
 
 TEST_CASE("the example of the embedding guide waits for its pods") {
   const auto manifest = [](const std::string& cpu) {
