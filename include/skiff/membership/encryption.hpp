@@ -85,7 +85,7 @@ class Encryption {
     std::string encrypted_with;    // the key that all covered objects on this disk use
     std::string resources;         // the resources covered at that time
     store::Revision revision = 0;  // revision at which re-encryption finished
-    std::string rotating_to;       // the last key added, until all objects use it
+    std::string rotating_to;       // the last key added, until all servers use it
   };
   Encryption(Env env, const process::ServerOptions& options, Source source,
              std::shared_ptr<KeyEncryptor> encryptor, Progress progress);

@@ -187,7 +187,8 @@ def forward_drop_keeps_neighbors_from_pods():
     expose(a, "a")
     old = "FORWARD -d 10.42.0.0/16 -m comment --comment skiff-pod-network -j ACCEPT"
     a.host.sh(f"iptables-nft -P FORWARD DROP && iptables-nft -A {old}")
-    wait_for("the neighbor to be refused", lambda: not connects(neighbor, pods[0].ip, PORT))
+    # A failed connection does not show that skiff has acted: it can also time out on a busy machine.
+    wait_for("the removal of that rule", lambda: old not in a.host.sh("iptables-nft -S FORWARD"))
     everything_connects(a, b, pods)
     wait_for("the node port", lambda: connects(neighbor, "192.168.1.1", NODE_PORT))
     wait_for("the node port of the other node", lambda: connects(neighbor, "192.168.1.2", NODE_PORT))
