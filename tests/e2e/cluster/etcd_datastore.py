@@ -172,6 +172,8 @@ class Watch:
                 self.connection = self.server.connect(60)
                 self.connection.request("GET", f"{MAPS}?watch=true&resourceVersion={self.revision}")
                 response = self.connection.getresponse()
+                if response.status == 503:  # the server has been without etcd for some seconds
+                    raise ConnectionError(response.read())
                 if response.status != 200:
                     self.errors.append(json.loads(response.read()))
                     return
