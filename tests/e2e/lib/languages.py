@@ -12,6 +12,8 @@ import harness
 SOURCES = harness.ROOT / "tests" / "e2e" / "apimachinery" / "clients"
 TOOLS = harness.tools_dir("clients")
 ANSIBLE = "ansible==12.3.0"  # has kubernetes.core 6.2
+# Optimizing Kubernetes' generated code takes far longer than the tests run it.
+FAST_GO_BUILD = ["-gcflags=k8s.io/...=-N -l -dwarf=false", "-ldflags=-w"]
 
 
 class Missing(Exception):
@@ -37,14 +39,14 @@ def go(program, module=SOURCES / "go"):
     if shutil.which("go") is None:
         raise Missing("needs Go")
     # Uses the installed Go, without downloading another toolchain.
-    env = dict(os.environ, GOTOOLCHAIN="local", GOFLAGS="-mod=readonly")
+    env = dict(os.environ, GOTOOLCHAIN="local", GOFLAGS="-mod=readonly", GOGC="400")
     wanted = re.search(r"^go (\d+)\.(\d+)", (module / "go.mod").read_text(), re.M)
     found = re.match(r"go(\d+)\.(\d+)", run(["go", "env", "GOVERSION"], env=env)[1])
     if found is None or tuple(map(int, found.groups())) < tuple(map(int, wanted.groups())):
         raise Missing(f"needs Go {wanted[1]}.{wanted[2]}, here is {found[0] if found else 'an unknown one'}")
     code, output = run(["go", "mod", "download"], cwd=module, env=env)
     harness.check(code == 0, "failed to download the libraries: " + output)
-    code, output = run(["go", "build", "-o", str(target), "./" + program], cwd=module, env=env)
+    code, output = run(["go", "build", *FAST_GO_BUILD, "-o", str(target), "./" + program], cwd=module, env=env)
     harness.check(code == 0, "go build: " + output)
     return [str(target)]
 
