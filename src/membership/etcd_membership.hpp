@@ -9,6 +9,7 @@
 #include "skiff/api/value.hpp"
 #include "skiff/base/env.hpp"
 #include "skiff/etcd/etcd.hpp"
+#include "skiff/http/client.hpp"
 #include "skiff/membership/certificates.hpp"
 #include "skiff/membership/membership.hpp"
 #include "skiff/process/options.hpp"

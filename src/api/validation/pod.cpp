@@ -4,6 +4,7 @@
 
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/base/text.hpp"
 #include "validation/devices.hpp"

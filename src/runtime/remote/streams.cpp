@@ -11,6 +11,7 @@
 #include "skiff/api/views/meta.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/base/unique_fd.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/http/spdy_client.hpp"
 

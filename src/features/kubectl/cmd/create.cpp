@@ -9,6 +9,7 @@
 #include "skiff/api/editors/batch.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/base/text.hpp"
+#include "verbs.hpp"
 
 namespace skiff::kubectl {
 namespace {
