@@ -16,7 +16,6 @@ namespace {
 
 constexpr std::size_t kBatchBytes = 128 * 1024;     // plain bytes encrypted before they are sent
 constexpr std::size_t kMaxRecordBytes = 16 * 1024;  // the most one TLS record holds
-constexpr std::size_t kCopyThreshold = 4 * 1024;    // shorter pieces are joined into a record
 constexpr std::size_t kMaxIovecs = 64;              // per sendmsg call
 
 // OpenSSL writes its records here; flush() sends them together.
@@ -273,7 +272,8 @@ bool Stream::encrypt(Outgoing& out) {
   while (batch < kBatchBytes) {
     std::string_view bytes = out.front();
     if (out.done()) break;
-    if (bytes.size() < kCopyThreshold && out.segments_left() > 1) {
+    // Joining pieces costs less than another record, for both peers.
+    if (bytes.size() < kMaxRecordBytes && out.segments_left() > 1) {
       std::string& plain = scratch_.plain;
       plain.clear();
       while (!out.done() && plain.size() < kMaxRecordBytes) {

@@ -407,6 +407,40 @@ TEST_CASE("a client reaches servers that fail the handshake when given their own
   loop.run(race(serve_with_openssl(&acceptor, context.get()), requests()));
 }
 
+TEST_CASE("the pieces of a message are sent in full TLS records") {
+  Loop loop;
+  TestHandler handler(loop.env);
+  const Authorities ca;
+  ServerOptions options = plain_options();
+  options.tls = server_tls(ca, named("server"));
+  TestServer server(loop.env, handler, options);
+  const auto context = client_context(ca, ca.trusted);
+  int records = 0;
+  const auto count = [](int sent, int, int type, const void*, std::size_t, SSL*, void* counter) {
+    if (sent == 1 && type == SSL3_RT_HEADER) ++*static_cast<int*>(counter);
+  };
+  auto body = [&]() -> Task<void> {
+    Scratch scratch;
+    const auto address = resolve("127.0.0.1", server.port())->front();
+    Stream stream(loop.env.executor, *start_connect(address), scratch);
+    auto session = context->client_session(loop.env.clock->wall(), "127.0.0.1", server.port());
+    SSL_set_msg_callback(session->get(), count);
+    SSL_set_msg_callback_arg(session->get(), &records);
+    stream.set_tls(std::move(*session));
+    co_await stream.writable();
+    const Result<void> handshake = co_await stream.handshake();
+    CHECK(handshake.has_value());
+    records = 0;
+    Outgoing out;
+    for (int i = 0; i < 10; ++i) out.body.emplace_back(std::string(6000, 'x'));
+    stream.write_now(out);
+    CHECK(records == 4);  // of at most 16 KiB
+    co_await server.stop(0s);
+  };
+  REQUIRE(server.listen().has_value());
+  loop.run(body());
+}
+
 TEST_CASE("the server uses P-384 only if the client does not support X25519") {
   Loop loop;
   TestHandler handler(loop.env);
