@@ -1,6 +1,7 @@
 // Extracts the pod fields that the scheduler needs.
 #include "skiff/scheduler/pod_info.hpp"
 
+#include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/pod_resources.hpp"
@@ -100,16 +101,6 @@ std::string with_tag(const std::string& image) {
   return tagged ? image : image + ":latest";
 }
 
-std::vector<std::string> pvc_names_of(corev1::Pod pod) {
-  std::vector<std::string> out;
-  for (const corev1::Volume volume : pod.spec().volumes()) {
-    const std::string& claim = volume.persistent_volume_claim().claim_name();
-    if (!claim.empty()) out.push_back(claim);
-    if (volume.has_ephemeral()) out.push_back(pod.name() + "-" + volume.name());
-  }
-  return out;
-}
-
 // Returns the node names that the term allows, or nullopt if it allows any.
 std::optional<std::vector<std::string>> names_of(const api::NodeSelectorTerm& term) {
   for (const LabelSelector::Requirement& r : term.fields) {
@@ -190,7 +181,7 @@ PodInfo::PodInfo(Ptr<corev1::Pod> source) : object(std::move(source)) {
   requests = to_resources(api::pod_requests(pod.json()));
   nonzero_requests = to_resources(api::pod_requests(pod.json(), scoring_defaults()));
   collect_host_ports(spec, host_ports);
-  pvc_names = pvc_names_of(pod);
+  pvc_names = api::pvc_names(pod);
   for (const auto containers : {spec.init_containers(), spec.containers()}) {
     for (const corev1::Container c : containers) images.push_back(with_tag(c.image()));
   }

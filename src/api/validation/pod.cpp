@@ -4,6 +4,7 @@
 
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/base/text.hpp"
@@ -430,16 +431,14 @@ void check_pod_only(FieldErrors& errors, corev1::Pod pod) {
   });
   std::set<std::string> generated_claims;
   for (const corev1::Volume volume : spec.volumes())
-    if (volume.has_ephemeral())
-      generated_claims.insert(pod.metadata().name() + "-" + volume.name());
+    if (volume.has_ephemeral()) generated_claims.insert(pvc_name(pod, volume));
   for (std::size_t i = 0; i < spec.volumes().size(); ++i) {
     const corev1::Volume volume = spec.volumes()[i];
     const auto path = [&](std::string_view field) { return child(at("spec.volumes", i), field); };
     if (volume.has_image() && volume.image().reference().empty())
       errors.required(path("image.reference"));
     if (volume.has_ephemeral() && !pod.metadata().name().empty())
-      check_text(errors, path("name"), pod.metadata().name() + "-" + volume.name(),
-                 dns1123_subdomain_errors);
+      check_text(errors, path("name"), pvc_name(pod, volume), dns1123_subdomain_errors);
     const std::string& claim = volume.persistent_volume_claim().claim_name();
     if (generated_claims.contains(claim))
       errors.invalid(path("persistentVolumeClaim.claimName"), claim,

@@ -4,6 +4,7 @@
 #include "admission/admission_review.hpp"
 #include "authz/node_authorizer.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/authentication.hpp"
 #include "skiff/api/views/certificates.hpp"
@@ -21,12 +22,6 @@ namespace resourcev1 = api::resourcev1;
 using api::Value;
 using registry::AdmissionRequest;
 using registry::Operation;
-
-// The PersistentVolumeClaim that `volume` mounts, or "".
-std::string claim_name_of(corev1::Pod pod, corev1::Volume volume) {
-  if (volume.has_ephemeral()) return pod.metadata().name() + "-" + volume.name();
-  return volume.persistent_volume_claim().claim_name();
-}
 
 Error forbidden(const AdmissionRequest& r, const std::string& reason) {
   return rejection(r, Code::forbidden, reason);
@@ -171,7 +166,7 @@ Result<void> admit_storage(const AdmissionRequest& r) {
 std::string csi_driver_of(store::Store& store, corev1::Pod pod, corev1::Volume volume) {
   if (volume.has_csi()) return volume.csi().driver();
   const api::ObjectPtr bound =
-      bound_volume(store, pod.metadata().namespace_(), claim_name_of(pod, volume));
+      bound_volume(store, pod.metadata().namespace_(), api::pvc_name(pod, volume));
   return bound ? corev1::PersistentVolume(bound->root()).spec().csi().driver() : "";
 }
 
@@ -277,7 +272,7 @@ void add_volume(std::vector<std::string>& out, const std::string& ns, const Valu
     add(out, "secrets", ns, source.secret().name());
     add(out, "configmaps", ns, source.config_map().name());
   }
-  add(out, "persistentvolumeclaims", ns, claim_name_of(corev1::Pod(pod), volume));
+  add(out, "persistentvolumeclaims", ns, api::pvc_name(corev1::Pod(pod), volume));
   add(out, "secrets", ns, volume.csi().node_publish_secret_ref().name());
   for (const auto secret :
        {volume.cephfs().secret_ref(), volume.cinder().secret_ref(),

@@ -8,6 +8,7 @@
 #include "live_read.hpp"
 #include "objects.hpp"
 #include "pod_index.hpp"
+#include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "storage/attachment_plan.hpp"
 #include "storage/ephemeral_volume.hpp"
@@ -117,7 +118,7 @@ class AttachDetachController final : public LoopController {
     std::vector<Attachable> out;
     for (const auto& pod : pods_.by_index(kPodsByNode, node)) {
       if (api::is_pod_terminal(*pod)) continue;
-      for (const std::string& claim_name : pvc_names(*pod)) {
+      for (const std::string& claim_name : api::pvc_names(*pod)) {
         const Ptr<Pvc> claim = claims_.get(pod->ns(), claim_name);
         if (!claim || !mounts_pvc(*pod, *claim)) continue;
         const auto volume = volumes_.get("", claim->spec().volume_name());

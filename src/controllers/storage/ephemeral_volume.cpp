@@ -1,13 +1,10 @@
 #include "storage/ephemeral_volume.hpp"
 
+#include "skiff/api/helpers/claims.hpp"
 #include "storage/volume_plan.hpp"
 
 namespace skiff::controllers {
 namespace {
-
-std::string ephemeral_claim_name(corev1::Pod pod, corev1::Volume volume) {
-  return pod.name() + "-" + volume.name();
-}
 
 Document<Pvc> ephemeral_claim(corev1::Pod pod, corev1::Volume volume) {
   const auto source = volume.ephemeral().volume_claim_template();
@@ -15,7 +12,7 @@ Document<Pvc> ephemeral_claim(corev1::Pod pod, corev1::Volume volume) {
   const auto metadata = claim.edit().metadata();
   if (!source.labels().empty()) metadata.set_labels(source.labels());
   if (!source.annotations().empty()) metadata.set_annotations(source.annotations());
-  metadata.set_name(ephemeral_claim_name(pod, volume)).set_namespace(pod.ns());
+  metadata.set_name(api::pvc_name(pod, volume)).set_namespace(pod.ns());
   metadata.owner_references().add(controller_reference(pod));
   claim.edit().set_spec(source.spec());
   return claim;
@@ -46,7 +43,7 @@ class EphemeralVolumeController final : public LoopController {
     if (!pod || pod->deleting() || api::is_pod_terminal(*pod)) co_return outcome;
     for (const corev1::Volume volume : pod->spec().volumes()) {
       if (!volume.ephemeral().has_volume_claim_template()) continue;
-      const std::string name = ephemeral_claim_name(*pod, volume);
+      const std::string name = api::pvc_name(*pod, volume);
       if (const auto present = claims_.get(key.ns, name)) {
         if (controlled_by(*present, pod->uid())) continue;
         const std::string reason = "PVC " + present->key().to_string() +
@@ -78,27 +75,16 @@ class EphemeralVolumeController final : public LoopController {
 
 }  // namespace
 
-std::vector<std::string> pvc_names(corev1::Pod pod) {
-  std::vector<std::string> names;
-  for (const corev1::Volume volume : pod.spec().volumes()) {
-    const auto claim = volume.persistent_volume_claim();
-    if (claim.is_set()) names.push_back(claim.claim_name());
-    if (volume.has_ephemeral()) names.push_back(ephemeral_claim_name(pod, volume));
-  }
-  return names;
-}
-
 std::vector<std::string> pvc_keys(corev1::Pod pod) {
-  std::vector<std::string> keys = pvc_names(pod);
+  std::vector<std::string> keys = api::pvc_names(pod);
   for (std::string& key : keys) key.insert(0, pod.ns() + "/");
   return keys;
 }
 
 bool mounts_pvc(corev1::Pod pod, Pvc claim) {
   return std::ranges::any_of(pod.spec().volumes(), [&](corev1::Volume volume) {
-    if (!volume.has_ephemeral())
-      return volume.persistent_volume_claim().claim_name() == claim.name();
-    return ephemeral_claim_name(pod, volume) == claim.name() && controlled_by(claim, pod.uid());
+    return api::pvc_name(pod, volume) == claim.name() &&
+           (!volume.has_ephemeral() || controlled_by(claim, pod.uid()));
   });
 }
 

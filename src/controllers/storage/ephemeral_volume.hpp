@@ -8,9 +8,7 @@
 
 namespace skiff::controllers {
 
-// The names of all PVCs that a pod mounts, including those of its ephemeral volumes.
-std::vector<std::string> pvc_names(corev1::Pod pod);
-// The same as "NAMESPACE/NAME", for an index of pods.
+// The PVCs that a pod mounts, as "NAMESPACE/NAME", for an index of pods.
 std::vector<std::string> pvc_keys(corev1::Pod pod);
 // Whether the pod mounts this PVC of its namespace. That of an ephemeral volume must be its own.
 bool mounts_pvc(corev1::Pod pod, corev1::PersistentVolumeClaim claim);

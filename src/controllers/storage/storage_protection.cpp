@@ -3,6 +3,7 @@
 // controllers remove it.
 #include "objects.hpp"
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "storage/ephemeral_volume.hpp"
 #include "storage/volume_plan.hpp"
@@ -76,7 +77,7 @@ class PvcProtection final : public ProtectionController<Pvc> {
     pods_.add_handler([&queue](const auto& previous, const auto& current) {
       if (!previous) return;
       if (current && current->uid() == previous->uid() && !is_shut_down(*current)) return;
-      for (const std::string& claim : pvc_names(*previous)) queue.add({previous->ns(), claim});
+      for (const std::string& claim : api::pvc_names(*previous)) queue.add({previous->ns(), claim});
     });
     if (!reports_use_) return;
     objects().add_handler([&queue](const auto&, const auto& current) {
@@ -86,7 +87,7 @@ class PvcProtection final : public ProtectionController<Pvc> {
       if (!current ||
           (previous && api::is_pod_terminal(*previous) == api::is_pod_terminal(*current)))
         return;
-      for (const std::string& claim : pvc_names(*current)) queue.add({current->ns(), claim});
+      for (const std::string& claim : api::pvc_names(*current)) queue.add({current->ns(), claim});
     });
   }
 

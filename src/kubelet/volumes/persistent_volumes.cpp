@@ -6,6 +6,7 @@
 #include <fstream>
 
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/helpers/claims.hpp"
 #include "skiff/base/fan_out.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/client/resource.hpp"
@@ -119,11 +120,6 @@ Result<std::string> mount_local(corev1::Pod pod, corev1::PersistentVolumeSpec sp
 
 }  // namespace
 
-std::string VolumeManager::claim_name(corev1::Pod pod, corev1::Volume volume) {
-  if (volume.has_ephemeral()) return pod.name() + "-" + volume.name();
-  return volume.persistent_volume_claim().claim_name();
-}
-
 // The scheduler checks ReadWriteOncePod too, but a pod can name its node.
 Result<void> VolumeManager::reserve_claim(corev1::Pod pod, corev1::PersistentVolumeClaim claim) {
   if (!claim.spec().access_modes().contains(
@@ -159,7 +155,7 @@ Task<VolumeManager::UsageByPod> VolumeManager::usage(std::vector<PodPtr> pods) {
     std::vector<ClaimUsage>& claims = out[pod->uid()];
     claims.reserve(volumes.size());  // the tasks point into it
     for (const corev1::Volume volume : volumes) {
-      const std::string claim = claim_name(*pod, volume);
+      const std::string claim = api::pvc_name(*pod, volume);
       const std::string path = claim.empty() ? "" : path_of(*pod, volume);
       if (path.empty()) continue;
       claims.push_back({volume.name(), claim, DiskUsage()});
@@ -200,7 +196,7 @@ Task<Result<std::string>> VolumeManager::set_up_local(PodPtr pod,
 
 Task<Result<void>> VolumeManager::set_up_claim(PodPtr pod, corev1::Volume pod_volume) {
   const client::Resource<corev1::PersistentVolumeClaim> claims(client_);
-  const api::NamespacedName claim_key{pod->ns(), claim_name(*pod, pod_volume)};
+  const api::NamespacedName claim_key{pod->ns(), api::pvc_name(*pod, pod_volume)};
   SKIFF_CO_TRY(const auto claim, co_await claims.get(claim_key));
   // A pod that runs keeps its claim, and needs its other volumes refreshed.
   const bool starting = pod->status().phase() != "Running";

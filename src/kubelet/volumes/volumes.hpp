@@ -148,8 +148,6 @@ class VolumeManager {
     return calls_.run(std::move(key), kVolumeCallTimeout, std::move(function));
   }
   Result<void> reserve_claim(corev1::Pod pod, corev1::PersistentVolumeClaim claim);
-  // Empty if the volume has no PVC.
-  static std::string claim_name(corev1::Pod pod, corev1::Volume volume);
   struct Content;  // the files of one volume, charged to the budget of the pod
   struct ObjectSource;
   static Error unsupported_source(api::View source);

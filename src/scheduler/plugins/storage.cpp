@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/helpers/scheduling.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/volume_match.hpp"
@@ -31,7 +32,7 @@ bool allows_topology(storagev1::StorageClass storage_class, const NodeInfo& node
 
 bool is_ephemeral_claim(corev1::Pod pod, const std::string& name) {
   return std::ranges::any_of(pod.spec().volumes(), [&](corev1::Volume volume) {
-    return volume.has_ephemeral() && pod.name() + "-" + volume.name() == name;
+    return volume.has_ephemeral() && api::pvc_name(pod, volume) == name;
   });
 }
 

@@ -3,6 +3,7 @@
 #include <set>
 
 #include "describe/description.hpp"
+#include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/base/text.hpp"
 
@@ -127,11 +128,7 @@ void describe_claim(Description& out, corev1::PersistentVolumeClaim claim, const
   }
   std::vector<std::string> users;
   for (const auto& pod : pods) {
-    const auto uses_claim = [&](corev1::Volume volume) {
-      return volume.persistent_volume_claim().claim_name() == claim.name() ||
-             (volume.has_ephemeral() && pod->name() + "-" + volume.name() == claim.name());
-    };
-    if (std::ranges::any_of(pod->spec().volumes(), uses_claim)) users.push_back(pod->name());
+    if (std::ranges::count(api::pvc_names(*pod), claim.name()) > 0) users.push_back(pod->name());
   }
   describe_values(out, "Used By", users);
   describe_conditions(out, claim);
