@@ -192,7 +192,8 @@ Task<TimePoint> PodWorker::sync() {
   const bool adopted = co_await sandbox_.restore();
   if (adopted) co_await volumes_.restore();
   co_await containers_.read_termination_messages();
-  if (!lifecycle.terminal()) {
+  // A pod that has ended saves its final status next, which includes that of its containers.
+  if (!lifecycle.terminal() && (has_running_containers() || !plan(*pod_, observe()).finished)) {
     Task<void> saving = containers_.save([this] { return status(false); });
     co_await std::move(saving);
   }

@@ -123,6 +123,22 @@ def reboots():
     check((runs("done"), runs("busy"), statuses("job")["done"]["restartCount"]) == (1, 3, 0), "a container ran again")
 
 
+def the_end_of_a_pod_is_synced_once():
+    server, trace = testbed.process.pid, testbed.data / "trace"
+    command = ["strace", "-fy", "-p", str(server), "-b", "execve", "-o", trace, "-e", "trace=fsync,fdatasync"]
+    with subprocess.Popen(command, stderr=subprocess.DEVNULL) as strace:
+        try:
+            threads = pathlib.Path(f"/proc/{server}/task")
+            wait_for("strace", lambda: all("TracerPid:\t0" not in text_of(path) for path in threads.glob("*/status")))
+            testbed.create_pod("short", restartPolicy="Never", volumes=VOLUMES, containers=[counting("short", "")])
+            uid = testbed.get_pod("short")["metadata"]["uid"]
+            wait_for("the terminal state", (testbed.data / "kubelet/terminated" / uid).exists, 60)
+        finally:
+            strace.terminate()
+    syncs = [line for line in text_of(trace).splitlines() if uid in line]
+    check(len(syncs) == 1, f"the syncs of the pod's files: {syncs}")
+
+
 def previous_log_during_back_off():
     testbed.create_pod("crash", volumes=VOLUMES, containers=[counting("crash", "exit 1")])
     wait_for("the back-off", lambda: "CrashLoopBackOff" in json.dumps(statuses("crash")))
@@ -145,4 +161,5 @@ def flood():
     check(numbers == list(range(numbers[0], 200001)), "the kept lines are not the last ones, in order")
 
 
-raise SystemExit(harness.run_steps("container_history", [start, reboots, previous_log_during_back_off, flood], testbed))
+STEPS = [start, reboots, the_end_of_a_pod_is_synced_once, previous_log_during_back_off, flood]
+raise SystemExit(harness.run_steps("container_history", STEPS, testbed))
