@@ -8,11 +8,13 @@
 
 #include <algorithm>
 
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/isolated_calls.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/http/addresses.hpp"
 #include "skiff/http/client.hpp"
+#include "skiff/linux/route_source.hpp"
 #include "skiff/network/network.hpp"
 
 namespace skiff::agent {
@@ -21,12 +23,7 @@ namespace {
 using netlink::IpAddress;
 
 constexpr const char* kIpv6OnlyFile = "/ipv6-only";
-
-union SocketAddress {
-  sockaddr any;
-  sockaddr_in v4;
-  sockaddr_in6 v6;
-};
+constexpr Duration kAddressPollPeriod = 3s;
 
 IpAddress to_ip_address(const sockaddr* from) {
   IpAddress out;
@@ -39,29 +36,6 @@ IpAddress to_ip_address(const sockaddr* from) {
   return IpAddress::v4(ntohl(reinterpret_cast<const sockaddr_in*>(from)->sin_addr.s_addr));
 }
 
-std::string route_source(const IpAddress& address) {
-  SocketAddress remote{}, local{};
-  if (address.v6) {
-    remote.v6.sin6_family = AF_INET6;
-    remote.v6.sin6_port = htons(9);
-    std::copy(address.bytes.begin(), address.bytes.end(), remote.v6.sin6_addr.s6_addr);
-  } else {
-    remote.v4.sin_family = AF_INET;
-    remote.v4.sin_port = htons(9);
-    remote.v4.sin_addr.s_addr = htonl(address.v4_value());
-  }
-  const int fd = ::socket(remote.any.sa_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-  if (fd < 0) return "";
-  socklen_t size = sizeof local;
-  std::string out;
-  if (::connect(fd, &remote.any, address.v6 ? sizeof remote.v6 : sizeof remote.v4) == 0 &&
-      ::getsockname(fd, &local.any, &size) == 0) {
-    out = to_ip_address(&local.any).to_string();
-  }
-  ::close(fd);
-  return out;
-}
-
 bool is_link_local(const IpAddress& a) {
   return a.v6 && a.bytes[0] == 0xfe && (a.bytes[1] & 0xc0U) == 0x80;
 }
@@ -69,9 +43,8 @@ bool is_link_local(const IpAddress& a) {
 // "" if there is no default route, or it has only a link-local source.
 std::string default_route_source(bool v6) {
   // These addresses are reserved for documentation (RFC 5737, RFC 3849).
-  std::string source = route_source(*IpAddress::parse(v6 ? "2001:db8::1" : "192.0.2.1"));
-  const auto found = IpAddress::parse(source);
-  return found && !is_link_local(*found) ? source : "";
+  const auto found = netlink::route_source(*IpAddress::parse(v6 ? "2001:db8::1" : "192.0.2.1"));
+  return found && !is_link_local(*found) ? found->to_string() : "";
 }
 
 // Links of the pod network: `bridge`, and those that skiff makes when it needs them.
@@ -125,6 +98,21 @@ bool has_only_ipv6() {
   return any_address("skiff0", false).empty() && !any_address("skiff0", true).empty();
 }
 
+// Whether some of `servers` have a route, and none has one from `current`.
+bool are_reached_from_elsewhere(const std::vector<IpAddress>& servers, const std::string& current) {
+  constexpr int kLookups = 16;  // a multipath route may give another source each time
+  bool routed = false;
+  for (int i = 0; i < kLookups; ++i) {
+    for (const IpAddress& server : servers) {
+      const std::string source = source_address_for(server.to_string());
+      if (source == current) return false;
+      routed = routed || !source.empty();
+    }
+    if (!routed) break;
+  }
+  return routed;
+}
+
 bool has_cluster(const std::string& data_dir) {
   return ::access((data_dir + "/pki/admin.crt").c_str(), F_OK) == 0 ||
          ::access((data_dir + "/state.db").c_str(), F_OK) == 0;
@@ -140,7 +128,8 @@ std::string host_address(const std::string& pod_bridge, bool v6) {
 std::string source_address_for(const std::string& address) {
   const auto parsed = IpAddress::parse(address);
   if (!parsed || parsed->loopback()) return "";
-  return route_source(*parsed);
+  const auto source = netlink::route_source(*parsed);
+  return source ? source->to_string() : "";
 }
 
 bool choose_ip_family(process::ServerOptions& options) {
@@ -238,11 +227,10 @@ Result<void> check_cidrs_of_new_cluster(const process::ServerOptions& options) {
 
 Task<void> wait_for_address_loss(Clock* clock, std::string current, std::string pod_bridge,
                                  bool even_without_replacement) {
-  constexpr Duration kPollPeriod = 3s;
   const bool v6 = current.find(':') != std::string::npos;
   std::string before = current;
   for (;;) {
-    co_await clock->sleep_for(kPollPeriod);
+    co_await clock->sleep_for(kAddressPollPeriod);
     std::string observed = current;
     if (!has_address(current, pod_bridge)) observed = host_address(pod_bridge, v6);
     if (observed.empty() && (!even_without_replacement || has_address(current, "")))
@@ -250,6 +238,19 @@ Task<void> wait_for_address_loss(Clock* clock, std::string current, std::string 
     // Require the same result twice, because interfaces flap during reconfiguration.
     if (observed != current && observed == before) co_return;
     before = observed;
+  }
+}
+
+Task<void> wait_for_source_change(Env env, std::string current, std::vector<std::string> urls,
+                                  std::vector<IpAddress> servers) {
+  for (Backoff backoff(kAddressPollPeriod, 1min); servers.empty();) {
+    co_await env.clock->sleep_for(backoff.next());
+    auto resolving = resolve_servers(env, urls);
+    servers = co_await std::move(resolving);
+  }
+  for (int in_a_row = 0; in_a_row < 2;) {
+    co_await env.clock->sleep_for(kAddressPollPeriod);
+    in_a_row = are_reached_from_elsewhere(servers, current) ? in_a_row + 1 : 0;
   }
 }
 

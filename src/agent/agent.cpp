@@ -85,7 +85,11 @@ class Agent {
     if (options_.node_ip == "127.0.0.1") {  // the machine had no link at startup
       while (any_host_address().empty()) co_await clock_.sleep_for(3s);
     } else {
-      co_await wait_for_address_loss(&clock_, options_.node_ip, "skiff0", false);
+      const auto urls = kubeconfig_ ? std::vector(1, options_.server) : options_.servers;
+      auto lost = wait_for_address_loss(&clock_, options_.node_ip, "skiff0", false);
+      auto rerouted =
+          wait_for_source_change(env_, options_.node_ip, urls, addresses_.server_addresses);
+      co_await race(std::move(lost), std::move(rerouted));
     }
     log::info("agent", "node IP address changed; restarting", {{"old_address", options_.node_ip}});
     *exit_code = process::kRestartExitCode;

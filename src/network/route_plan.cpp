@@ -105,13 +105,25 @@ int link_of(const KernelState& kernel, const IpAddress& address) {
   return found == kernel.addresses.end() ? 0 : found->link;
 }
 
-// Other nodes recognize this node by its node IP or its bridge's address. The kernel would choose
-// neither as the source on a link that does not have the node IP.
+// Whether the kernel sends from a node IP on `link`. It chooses the first IPv4 address, but any
+// IPv6 address, such as a temporary one.
+bool sends_from_node_ip(const KernelState& kernel, int link, bool v6, const IpAddress& node_ip) {
+  if (link_of(kernel, node_ip) != link) return false;
+  std::vector<IpAddress> choices;
+  for (const LinkAddress& a : kernel.addresses) {
+    const IpAddress& ip = a.prefix.address;
+    if (a.link == link && ip.v6 == v6 && is_routable(ip)) choices.push_back(ip);
+  }
+  return choices.size() <= 1 || (!v6 && choices.front() == node_ip);
+}
+
+// Other nodes recognize this node by its node IP or its bridge's address.
 std::optional<IpAddress> direct_source(const Peer& peer, int link, const KernelState& kernel,
                                        const LocalNode& local) {
   const Prefix* local_cidr = local.ranges.of(peer.range.address.v6);
   const std::optional<IpAddress>& node_ip = local.underlay.node_ip;
-  if (!node_ip || link_of(kernel, *node_ip) == link || local_cidr == nullptr) return std::nullopt;
+  if (!node_ip || local_cidr == nullptr) return std::nullopt;
+  if (sends_from_node_ip(kernel, link, peer.range.address.v6, *node_ip)) return std::nullopt;
   const IpAddress gateway = netlink::nth_address(*local_cidr, 1);
   if (!has_address(kernel, gateway)) return std::nullopt;
   return gateway;

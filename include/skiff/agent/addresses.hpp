@@ -45,6 +45,11 @@ void find_node_addresses(process::ServerOptions& options, const netlink::Ranges&
 Task<void> wait_for_address_loss(Clock* clock, std::string current, std::string pod_bridge,
                                  bool even_without_replacement);
 
+// Returns when the host reaches `servers` from another address than `current`, as after a VPN has
+// come up. `servers` are the addresses of `urls`, which are resolved again while there are none.
+Task<void> wait_for_source_change(Env env, std::string current, std::vector<std::string> urls,
+                                  std::vector<netlink::IpAddress> servers);
+
 // Fails if this start would create a cluster whose pod or Service CIDR contains an address of the
 // machine. Its routes could cut the machine off its network, and the CIDRs are hard to change
 // later.

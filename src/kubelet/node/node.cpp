@@ -336,7 +336,8 @@ Task<Result<void>> NodeReporter::write_status() {
     condition.clear_last_heartbeat_time();
   }
   const TimePoint now = env_.clock->now();
-  if (!covers(before.json(), without_heartbeat.json())) {
+  const bool address_removed = before.addresses().size() > status->addresses().size();
+  if (address_removed || !covers(before.json(), without_heartbeat.json())) {
     // Patches merge addresses by their type, which the two of a dual-stack node share.
     status.edit().addresses().add().json().set("$patch", "replace");
     Document<corev1::Node> patch;

@@ -13,6 +13,7 @@
 #include "skiff/linux/firewall_ports.hpp"
 #include "skiff/linux/ip_header.hpp"
 #include "skiff/linux/program.hpp"
+#include "skiff/linux/route_source.hpp"
 
 namespace skiff::firewall {
 namespace {
@@ -131,11 +132,14 @@ std::vector<Packet> packets_from(netlink::Route& route,
       return netlink::Ranges(*r.destination).contains(peer) ? int{r.destination->length} : -1;
     };
     const netlink::RouteEntry& best = *std::ranges::max_element(routes, {}, specificity);
-    const auto link = std::ranges::find(*links, best.interface, &netlink::Link::index);
-    const auto own = std::ranges::find_if(*addresses, [&](const netlink::LinkAddress& a) {
-      return a.link == best.interface && a.prefix.address.v6 == peer.v6;
-    });
-    if (specificity(best) < 0 || link == links->end() || own == addresses->end()) continue;
+    const auto source = netlink::route_source(peer);
+    const auto own = std::ranges::find_if(
+        *addresses, [&](const netlink::LinkAddress& a) { return a.prefix.address == source; });
+    if (own == addresses->end()) continue;
+    // `routes` lacks the tables of VPNs. The source shows the link, unless the route has set it.
+    const int index = best.source == source ? best.interface : own->link;
+    const auto link = std::ranges::find(*links, index, &netlink::Link::index);
+    if (link == links->end()) continue;
     packets.push_back({Hook::input, link->name, "", peer, own->prefix.address, 0, 0, false});
   }
   return packets;

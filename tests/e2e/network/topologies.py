@@ -96,6 +96,29 @@ def an_existing_wireguard_network():
     everything_connects(a, b, pods)
 
 
+def status(server, *flags):
+    with server.host.entered():
+        return server.skiff_command("status", "--data-dir", str(server.data), *flags).stdout
+
+
+def a_vpn_that_starts_after_the_agent():
+    """Set up as by Tailscale: routes in a table of its own, and a rule against its addresses on other links."""
+    a, b, *links = running
+    for own, other in links, links[::-1]:
+        own.machine.host.sh(
+            f"ip addr add {own.address}/32 dev {own.link} && ip addr del {own.address}/24 dev {own.link}"
+            f" && ip route add {other.address} dev {own.link} table 52"
+            f" && iptables-nft -A INPUT -s {other.address} ! -i {own.link} -j DROP"
+        )
+    a.host.sh("ip rule add lookup 52")
+    b.run(joins="10.8.0.1")
+    wait_for("the agent's start", lambda: b.log_file.read_text().count("node joined the cluster") == 2, 60)
+    b.host.sh("ip rule add lookup 52")
+    wait_for("the agent's restart", lambda: b.log_file.read_text().count("node joined the cluster") == 3, 60)
+    wait_for("the node IP", lambda: a.addresses_of(b) == {"InternalIP": "10.8.0.2"})
+    wait_for("a green status", lambda: "Nothing needs attention" in status(a), 90, 1)
+
+
 def several_interfaces():
     """As in Vagrant: the first interface has the same address on every machine."""
     a, b = machines()
@@ -145,6 +168,7 @@ def one_to_one_nat_without_hairpin():
     # With Raft, the leader writes the endpoints.
     a.run("--cluster-init", "--advertise-address", "203.0.113.7")
     wait_for("the advertised address", lambda: endpoints(a) == ["203.0.113.7"])
+    wait_for("the external IP to go", lambda: a.addresses_of(a) == {"InternalIP": "172.31.1.2"})
     for pod in pods:
         wait_for(f"the API from {pod.ip}", lambda: connects(pod, API, 443))
 
@@ -152,6 +176,10 @@ def one_to_one_nat_without_hairpin():
 def ipv6_only():
     a, b = machines()
     router = router_between(a, b, "2001:db8:1::", "2001:db8:2::")
+    a.host.sh(
+        "sysctl -w net.ipv6.conf.eth0.use_tempaddr=2 && ip addr change 2001:db8:1::2/64 dev eth0 mngtmpaddr nodad"
+    )
+    wait_for("a temporary address", lambda: a.host.sh("ip -6 addr show temporary -tentative"))
     a.run()
     b.run(joins="[2001:db8:1::2]")
     pods = a.run_pod(a), a.run_pod(b)
@@ -193,6 +221,10 @@ def forward_drop_keeps_neighbors_from_pods():
     wait_for("the node port", lambda: connects(neighbor, "192.168.1.1", NODE_PORT))
     wait_for("the node port of the other node", lambda: connects(neighbor, "192.168.1.2", NODE_PORT))
     check(not connects(neighbor, pods[0].ip, PORT), "the neighbor reaches the pod")
+    b.host.sh("ip addr add 192.168.1.50/24 dev eth0")
+    b.run("--node-ip", "192.168.1.50", joins="192.168.1.1")
+    wait_for("the old node IP to go", lambda: "192.168.1.2/32" not in a.host.sh("iptables-nft -S FORWARD"))
+    wait_for("a node whose node IP is its second address", lambda: transfers(b.host, pods[0]))
     a.host.sh("iptables-nft -P FORWARD ACCEPT")
 
 
@@ -237,6 +269,7 @@ def a_cloud_that_checks_sources_and_drops_large_packets():
 lan = {}
 STEPS = [
     an_existing_wireguard_network,
+    a_vpn_that_starts_after_the_agent,
     several_interfaces,
     one_to_one_nat_without_hairpin,
     ipv6_only,
