@@ -296,6 +296,9 @@ void Worker::add_network_annotations(kubelet::Options& kubelet) const {
   reserve("api-server", !options_.agent, port_name("TCP", options_.https_port));
   reserve("kubelet", true, port_name("TCP", options_.kubelet_port));
   reserve("service-proxy", proxy_ != nullptr, port_name("TCP", proxy::kHealthPort));
+  const bool wireguard = options_.pod_network == "wireguard";
+  reserve("pod-network", routes_ != nullptr,
+          port_name("UDP", wireguard ? network::kWireGuardPort : network::kVxlanPort));
   reserve("cluster-dns", dns_ != nullptr,
           port_name("TCP", dns::kRedirectedPort) + "," + port_name("UDP", dns::kRedirectedPort));
 }

@@ -63,7 +63,6 @@ std::string other_addresses(const KernelState& kernel, const netlink::IpAddress&
 RouteChanges plan_routes(std::span<const Peer> peers, const KernelState& kernel,
                          const LocalNode& local);
 
-inline constexpr std::uint16_t kWireGuardPort = 51820;
 using WireGuardPeers = std::map<netlink::WireGuard::Key, netlink::WireGuard::Peer>;
 
 // Returns the peers that have published a key.

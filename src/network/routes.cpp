@@ -20,7 +20,6 @@ using api::corev1::Node;
 
 constexpr Duration kDebounce = 50ms;
 constexpr Duration kRouteRetryDelay = 5s;
-constexpr std::uint16_t kTunnelPort = 8472;  // the default of Linux and flannel
 
 // Returns true if a Node update affects routes.
 bool affects_routes(const Ptr<Node>& before, const Ptr<Node>& now) {
@@ -36,7 +35,7 @@ bool affects_routes(const Ptr<Node>& before, const Ptr<Node>& now) {
 Result<void> make_tunnel(netlink::Route& route, const LocalNode& local) {
   constexpr std::uint32_t kInitialMtu = 1450;
   const netlink::MacAddress mac = tunnel_mac(local.ranges.list.front());
-  auto created = route.add_vxlan(local.tunnel, mac, kTunnelPort, kInitialMtu);
+  auto created = route.add_vxlan(local.tunnel, mac, kVxlanPort, kInitialMtu);
   if (!created && created.error().code != Code::already_exists) return created;
   SKIFF_TRY(const auto link, route.link(local.tunnel));
   // Setting the address causes a link event even if it is the same, and so another sync.

@@ -73,6 +73,12 @@ def the_api_server_keeps_its_port():
     )
 
 
+def the_pod_network_keeps_its_port():
+    node.apply(service("vxlan", "web", [{"port": 8472, "protocol": "UDP", "nodePort": 30472}], type="LoadBalancer"))
+    has_event("vxlan", "UDP/8472 is reserved by skiff (pod-network)")
+    node.kubectl("delete", "service", "vxlan")
+
+
 def host_ports_and_load_balancers_wait_for_each_other():
     wait_for("the reservation", lambda: reserved("load-balancers") == "TCP/81")
     pod_with_host_port("late", 81)
@@ -118,6 +124,7 @@ def an_ingress_and_a_gateway_wait_for_a_load_balancer():
 
 steps = [
     the_api_server_keeps_its_port,
+    the_pod_network_keeps_its_port,
     host_ports_and_load_balancers_wait_for_each_other,
     a_load_balancer_waits_for_the_ingress,
     an_ingress_and_a_gateway_wait_for_a_load_balancer,
