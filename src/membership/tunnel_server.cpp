@@ -21,6 +21,7 @@ constexpr Duration kNextConnectionTimeout = 10s;  // for the node to open its ne
 constexpr Duration kAcceptTimeout = 1min;         // for a caller of local_endpoint() to connect
 constexpr Duration kMinProbeInterval = 1s;
 constexpr Duration kMaxProbeInterval = 10s;
+constexpr Duration kSourceLifetime = 75s;  // more than two of the nodes' poll periods
 const std::string kLoopbackPrefix = "127.0.0.1:";
 
 std::string internal_ip_of(api::corev1::Node node) {
@@ -71,7 +72,7 @@ struct TunnelServer::TunneledNode {
   explicit TunneledNode(Executor executor) : changed(std::move(executor)) {}
   Signal changed;
   std::list<IdleConnection*> idle_connections;
-  std::string peer;       // source address of the latest connection
+  std::string peer;       // see preferred_source()
   TimePoint last_active;  // when an idle connection was last added or taken
   bool direct = false;    // result of the latest probe
   bool removed = false;
@@ -88,6 +89,26 @@ std::string TunnelServer::node_of(const http::Request& request) const {
   const bool member = std::find(groups.begin(), groups.end(), "system:nodes") != groups.end();
   const std::string& name = certificate->common_name;
   return member && name.starts_with(kUserPrefix) ? name.substr(kUserPrefix.size()) : "";
+}
+
+void TunnelServer::record_source(const std::string& name, const std::string& peer) {
+  const TimePoint now = env_.clock->now();
+  recent_sources_[{name, peer}] = now;
+  if (now < sources_pruned_ + kSourceLifetime) return;
+  sources_pruned_ = now;
+  std::erase_if(recent_sources_, [&](const auto& s) { return s.second + kSourceLifetime <= now; });
+}
+
+// A node connects to each address of a server. It is not behind NAT if any of these connections
+// comes from its internal IP, even if others pass a load balancer or go to a public address.
+std::string TunnelServer::preferred_source(const std::string& name, const std::string& peer) const {
+  const auto item = registry_.get({api::find_resource("", "v1", "nodes"), "", name, ""});
+  if (!item) return peer;
+  const std::string own = internal_ip_of(*api::Ptr<api::corev1::Node>(registry::object_of(*item)));
+  const auto seen = recent_sources_.find({name, own});
+  const bool recent =
+      seen != recent_sources_.end() && env_.clock->now() < seen->second + kSourceLifetime;
+  return recent ? own : peer;
 }
 
 // A node address that differs from its source address may belong to another host on our network.
@@ -107,6 +128,7 @@ Task<void> TunnelServer::monitor(std::string name, std::shared_ptr<TunneledNode>
   log::info("membership", "node tunnel connected", {{"node", name}});
   for (Backoff backoff(kMinProbeInterval, kMaxProbeInterval);;) {
     co_await env_.clock->sleep_for(backoff.next());
+    tunneled->peer = preferred_source(name, tunneled->peer);
     auto probe = reachable(name, tunneled->peer);
     const bool direct = co_await std::move(probe);
     const bool was_direct = std::exchange(tunneled->direct, direct);
@@ -135,7 +157,8 @@ Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange)
     exchange.respond(apiserver::status_response(refused));
     co_return;
   }
-  const std::string peer = request.connection->peer_address;
+  record_source(name, request.connection->peer_address);
+  const std::string peer = preferred_source(name, request.connection->peer_address);
   const bool direct = !nodes_.contains(name) && co_await reachable(name, peer);
   if (direct) {
     http::Response not_needed;

@@ -54,6 +54,8 @@ class TunnelServer final : public http::Handler {
   struct Connection;
 
   std::string node_of(const http::Request& request) const;
+  void record_source(const std::string& name, const std::string& peer);
+  std::string preferred_source(const std::string& name, const std::string& peer) const;
   Task<bool> reachable(std::string name, std::string peer);
   // Removes the node's entry when the node has disconnected or has become directly reachable.
   Task<void> monitor(std::string name, std::shared_ptr<TunneledNode> tunneled);
@@ -67,6 +69,9 @@ class TunnelServer final : public http::Handler {
   std::map<std::string, std::shared_ptr<TunneledNode>> nodes_;  // by node
   // By node and target.
   std::map<std::pair<std::string, std::string>, std::shared_ptr<Listener>> listeners_;
+  // When a node last connected from an address, by node and address.
+  std::map<std::pair<std::string, std::string>, TimePoint> recent_sources_;
+  TimePoint sources_pruned_;
   bool stopped_ = false;
   TaskGroup tasks_;
 };

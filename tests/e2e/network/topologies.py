@@ -173,6 +173,22 @@ def one_to_one_nat_without_hairpin():
         wait_for(f"the API from {pod.ip}", lambda: connects(pod, API, 443))
 
 
+def an_agent_beside_a_server_with_a_public_address():
+    """The agent also connects to the public address, through NAT. Its pod traffic must still be tested."""
+    a, b = machines()
+    router = router_between(a, b, "172.31.1.", "172.31.2.")
+    router.nft(
+        """table ip cloud {
+          chain in { type nat hook prerouting priority dstnat; ip daddr 203.0.113.5 dnat to 172.31.1.2; }
+          chain out { type nat hook postrouting priority srcnat; ct status dnat masquerade; }
+          chain through { type filter hook forward priority filter; udp dport 8472 drop; }
+        }"""
+    )
+    a.run("--node-external-ip", "203.0.113.5")
+    b.run(joins="172.31.1.2")
+    wait_for("the warning", lambda: "b cannot reach pods on other nodes" in status(a, "--probe-timeout", "1s"), 60, 1)
+
+
 def ipv6_only():
     a, b = machines()
     router = router_between(a, b, "2001:db8:1::", "2001:db8:2::")
@@ -272,6 +288,7 @@ STEPS = [
     a_vpn_that_starts_after_the_agent,
     several_interfaces,
     one_to_one_nat_without_hairpin,
+    an_agent_beside_a_server_with_a_public_address,
     ipv6_only,
     a_lan,
     forward_drop_keeps_neighbors_from_pods,
