@@ -9,7 +9,7 @@
 #include <boost/asio/write.hpp>
 #include <cstdio>
 
-#include "skiff/agent/probes.hpp"
+#include "prober.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/fan_out.hpp"
@@ -303,17 +303,23 @@ Task<void> run_probe(Prober prober) { co_await prober.run(); }
 
 Task<Result<void>> print_probe_results(Env env, std::string json) {
   SKIFF_CO_TRY(const ProbeRequest request, ProbeRequest::parse(json));
+  auto sending = send_probes(env, request);
+  const std::vector<ProbeResult> results = co_await std::move(sending);
+  std::puts(api::to_json(to_value(results)).c_str());
+  co_return Result<void>();
+}
+
+}  // namespace
+
+Task<std::vector<ProbeResult>> send_probes(Env env, ProbeRequest request) {
   std::vector<ProbeResult> results(request.probes.size());
   TaskGroup probes(env.executor);
   for (std::size_t i = 0; i < results.size(); ++i) {
     probes.spawn("probe", run_probe(Prober(env, request, request.probes[i], results[i])));
   }
   co_await wait_for_all(&probes);
-  std::puts(api::to_json(to_value(results)).c_str());
-  co_return Result<void>();
+  co_return results;
 }
-
-}  // namespace
 
 int network_probe_main(std::vector<std::string> args) {
   return cli::run_command(kProbeCommand, [&](Env env) {

@@ -10,7 +10,8 @@ namespace {
 // In the order of the enumerators.
 constexpr std::string_view kProbeKinds[] = {"tcpEcho",   "udpEcho", "udpDNS", "tcpDNS",
                                             "apiServer", "http",    "tls"};
-constexpr std::string_view kProbeOutcomes[] = {"passed", "failed", "onlySmallPackets"};
+constexpr std::string_view kProbeOutcomes[] = {"passed", "failed", "onlySmallPackets",
+                                               "onlyFromPods"};
 constexpr std::size_t kMaxProbeRequestBytes = 64 * 1024;  // it is passed as an argument
 
 template <class Enum>

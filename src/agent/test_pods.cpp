@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "prober.hpp"
 #include "skiff/agent/addresses.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/core.hpp"
@@ -82,6 +83,27 @@ int status_of_test_pod_error(const Error& error) {
 // The codes of the runtime's errors would mean something else to the client.
 Error test_pod_failure(const Error& cause) { return {Code::internal, cause.message}; }
 
+// The kubelet's probes, the Ingress proxy and webhook calls reach pods from the host, by other
+// routes and firewall chains. So if the pod's results in `list` are good, the host tries too.
+Task<Result<api::Value>> repeat_from_host(Env env, ProbeRequest request, api::Value list) {
+  SKIFF_CO_TRY(auto results, parse_probe_results(list, request.probes.size()));
+  const std::vector<Probe> all = std::exchange(request.probes, {});
+  std::vector<ProbeResult*> repeated;
+  for (std::size_t i = 0; i < all.size(); ++i) {
+    if (results[i].outcome != ProbeResult::Outcome::passed) co_return list;
+    if (all[i].kind != Probe::Kind::tcp_echo || all[i].port != kEchoPort) continue;
+    request.probes.push_back(all[i]);
+    repeated.push_back(&results[i]);
+  }
+  auto sending = send_probes(env, std::move(request));
+  const std::vector<ProbeResult> from_host = co_await std::move(sending);
+  for (std::size_t i = 0; i < repeated.size(); ++i) {
+    if (from_host[i].outcome == ProbeResult::Outcome::passed) continue;
+    *repeated[i] = {ProbeResult::Outcome::only_from_pods, from_host[i].error};
+  }
+  co_return to_value(results);
+}
+
 }  // namespace
 
 std::string demo_executable(std::string own_path) {
@@ -157,6 +179,9 @@ Task<Result<TestPodInfo>> TestPods::create() {
 
 // Returns the container's ID.
 Task<Result<std::string>> TestPods::start(runtime::Image image, TestPodInfo* info) {
+  if (options_.check_node) {
+    SKIFF_CO_CHECK(co_await options_.check_node());
+  }
   runtime::SandboxConfig sandbox;
   sandbox.name = sandbox.hostname = kTestPodName;
   sandbox.name_space = kTestPodNamespace;
@@ -274,10 +299,11 @@ Task<Result<api::Value>> TestPods::serve(const http::Request* request) {
   const std::string container_id = std::exchange(pod->second.container_id, "");
   if (container_id.empty()) co_return bad_request("a test pod runs only one request");
   pod->second.expires = env_.clock->now() + kTestPodLifetime;
-  auto running = run_probes(container_id, std::move(probes));
+  auto running = run_probes(container_id, probes);
   const Result<api::Value> results = co_await std::move(running);
   if (!results) co_return test_pod_failure(results.error());
-  co_return results;
+  auto repeating = repeat_from_host(env_, std::move(probes), *results);
+  co_return co_await std::move(repeating);
 }
 
 Task<void> TestPods::handle(http::Request request, http::Exchange& exchange) {

@@ -46,7 +46,7 @@ struct ProbeRequest {
 };
 
 struct ProbeResult {
-  enum class Outcome : std::uint8_t { passed, failed, only_small_packets };
+  enum class Outcome : std::uint8_t { passed, failed, only_small_packets, only_from_pods };
   Outcome outcome = Outcome::failed;
   std::string error;  // unless it passed
 };

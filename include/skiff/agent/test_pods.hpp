@@ -50,6 +50,8 @@ class TestPods final : public http::Handler {
     std::function<Task<Result<runtime::Image>>()> image;
     // Returns the members of a TestPodInfo that describe the node.
     std::function<TestPodInfo()> describe_node = [] { return TestPodInfo(); };
+    // Tries what other pods need and a test pod does not. May be empty.
+    std::function<Task<Result<void>>()> check_node;
     std::string apparmor;   // as in runtime::SecurityContext
     bool uses_cri = false;  // that runtime does not have the image, so the program is mounted
   };

@@ -91,7 +91,7 @@ class GroupTest {
     request.method = method;
     request.url = client::path_of(client::resources::kNodes.at("", nodes_[node].name)) +
                   "/proxy/test-pods" + suffix;
-    request.timeout = kNodeTimeoutMargin + timeout_;
+    request.timeout = kNodeTimeoutMargin + 2 * timeout_;  // from the pod, then from the host
     request.body = std::move(body);
     SKIFF_CO_TRY(const auto response, co_await client_.request(std::move(request)));
     if (response.status == 200) co_return api::parse_json(response.body);

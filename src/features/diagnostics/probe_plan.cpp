@@ -145,6 +145,7 @@ struct ProbeFailures {
   std::vector<std::string> subjects;
   std::string first_error;
   bool only_large_packets = true;
+  bool from_host = false;
 };
 
 }  // namespace
@@ -179,6 +180,7 @@ std::vector<Measurement> summarize_probes(const std::string& node, const ProbePl
     }
     if (std::ranges::count(failures.subjects, name) == 0) failures.subjects.push_back(name);
     if (results[i].outcome == ProbeResult::Outcome::failed) failures.only_large_packets = false;
+    failures.from_host = results[i].outcome == ProbeResult::Outcome::only_from_pods;
   }
   std::vector<Measurement> out;
   for (const auto& [target, failures] : targets) {
@@ -186,6 +188,15 @@ std::vector<Measurement> summarize_probes(const std::string& node, const ProbePl
     if (failures.subjects.empty()) {
       out.push_back(
           {Measurement::Outcome::passed, fmt::format("pods on node {} reach {}", node, text.name)});
+      continue;
+    }
+    if (failures.from_host) {
+      out.push_back({Measurement::Outcome::failed,
+                     fmt::format("node {} itself cannot reach {} ({}): {}", node,
+                                 target == Target::local_pods ? "its pods" : text.name,
+                                 join(failures.subjects, ", "), failures.first_error),
+                     "check firewalls and routing rules for traffic from that node to the pod "
+                     "CIDR; probes, Ingresses and webhooks need it"});
       continue;
     }
     const bool mtu = failures.only_large_packets;

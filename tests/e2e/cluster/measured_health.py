@@ -105,6 +105,7 @@ def faults():
     range_of_a = get("node", "a")["spec"]["podCIDR"]
     half_of_a = range_of_a.replace("/24", "/25")
     layers, program = b.data / "runtime/containers", next(b.data.glob("images/**/skiff"))
+    volumes, output = b.data / "kubelet", "filter hook output priority 0"
     arp_ignore = "/proc/sys/net/ipv4/conf/skiff0/arp_ignore"
     return {
         "the switch checks source addresses": (in_switch(f"ip saddr {PODS} drop"), remote),
@@ -149,6 +150,19 @@ def faults():
         "the HTTPS port is filtered": (rule_on_b(f"ip daddr {b.ip} tcp dport 443 drop"), ingress),
         "the Ingress proxy hangs": (stopped_ingress_proxy(), ingress),
         "the disk is read-only": (on_b(f"mount --bind -o ro {layers} {layers}", f"umount {layers}"), runtime),
+        "the host may not connect to pods": (
+            rule_on_b(f"ip daddr {PODS} ct state new reject", output),
+            "b itself cannot reach its pods",
+        ),
+        "the switch drops traffic from the host to pods": (
+            in_switch(f"ip saddr {b.ip} ip daddr {PODS} drop"),
+            "b itself cannot reach pods on other nodes",
+        ),
+        "only pods reach the API server": (rule_on_b("tcp dport 6443 reject with tcp reset", output), runtime),
+        "the volumes' disk is read-only": (
+            on_b(f"mount --bind -o ro {volumes} {volumes}", f"umount {volumes}"),
+            runtime,
+        ),
         "an image is damaged": (on_b(f"mv {program} {program}.lost", f"mv {program}.lost {program}"), runtime),
     }
 
