@@ -68,12 +68,17 @@ std::int64_t oom_memory_request(corev1::Pod pod, corev1::Container container) {
   return request + unclaimed / (std::ssize(spec.containers()) + std::ssize(spec.init_containers()));
 }
 
+// Zero means no limit.
+bool has_limit(api::MapView<Value> limits, const char* resource) {
+  return bytes_of(limits, resource) != 0;  // rounded up
+}
+
 // Whether the pod, or else each of its containers, has a limit.
 bool is_limited(corev1::PodSpec spec, const char* resource) {
-  if (spec.resources().limits().contains(resource)) return true;
+  if (has_limit(spec.resources().limits(), resource)) return true;
   for (const auto list : {spec.containers(), spec.init_containers()}) {
     for (const auto c : list) {
-      if (!c.resources().limits().contains(resource)) return false;
+      if (!has_limit(c.resources().limits(), resource)) return false;
     }
   }
   return true;
@@ -86,12 +91,12 @@ runtime::Resources container_resources(corev1::Pod pod, corev1::Container contai
   const auto limits = container.resources().limits();
   const auto pod_limits = pod.spec().resources().limits();
   runtime::Resources r;
-  const std::int64_t cpu_limit = milli_of(limits.contains("cpu") ? limits : pod_limits, "cpu");
+  const std::int64_t cpu_limit = milli_of(has_limit(limits, "cpu") ? limits : pod_limits, "cpu");
   // With the minimum weight, a container that relies on the pod's resources would starve.
   r.cpu_shares = cpu_shares_of(requests.contains("cpu") ? milli_of(requests, "cpu") : cpu_limit);
   r.cpu_quota_us = cpu_quota_of(cpu_limit);
   r.cpu_period_us = kPeriodUs;
-  r.memory_limit_bytes = bytes_of(limits.contains("memory") ? limits : pod_limits, "memory");
+  r.memory_limit_bytes = bytes_of(has_limit(limits, "memory") ? limits : pod_limits, "memory");
   const bool critical = pod.spec().priority_class_name() == "system-node-critical";
   r.oom_score_adj =
       oom_score_of(critical ? "guaranteed" : qos_class_of(pod), oom_memory_request(pod, container));
@@ -106,7 +111,8 @@ runtime::Resources pod_resources(corev1::Pod pod) {
   if (!is_limited(pod.spec(), "memory")) limits.memory_bytes = 0;
   runtime::Resources r;
   add_huge_pages(api::pod_limits(pod.json()), r);
-  r.cpu_shares = cpu_shares_of(requests_of(pod).cpu_milli);
+  // A best-effort pod has the minimum, whatever its overhead.
+  r.cpu_shares = cpu_shares_of(qos_class_of(pod) == "besteffort" ? 0 : requests_of(pod).cpu_milli);
   r.cpu_quota_us = cpu_quota_of(limits.cpu_milli);
   r.memory_limit_bytes = limits.memory_bytes;
   return r;
