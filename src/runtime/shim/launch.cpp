@@ -68,6 +68,17 @@ bool oom_killed(const std::string& file) {
   return at != std::string::npos && text[at + 9] != '0';
 }
 
+// The descendant of the v2 cgroup `directory` that the process is in, or else `directory`.
+std::string current_cgroup(pid_t pid, const std::string& directory) {
+  std::string text;
+  sys::real_system().read_file(("/proc/" + std::to_string(pid) + "/cgroup").c_str(), text);
+  const std::string name = directory.substr(directory.rfind('/') + 1);
+  const auto found = text.find(name + "/", ("\n" + text).find("\n0::"));
+  if (name.empty() || found == std::string::npos) return directory;
+  const auto begin = found + name.size();
+  return directory + text.substr(begin, text.find('\n', begin) - begin);
+}
+
 }  // namespace
 
 pid_t Shim::fork_process(const Launch& launch, UniqueFd& report,
@@ -213,6 +224,12 @@ void Shim::exec(Client& client, const Message& m, std::vector<UniqueFd> descript
   }
   UniqueFd report;
   e.pid = fork_process(launch, report, e.late_fork);
+  if (e.pid == -EBUSY) {
+    // systemd or Docker in the container has enabled controllers for child cgroups, so its own
+    // cgroup accepts no processes. As runc does, join that of its first process.
+    launch.cgroup_directory = current_cgroup(c->pid, launch.cgroup_directory);
+    e.pid = fork_process(launch, report, e.late_fork);
+  }
   if (e.pid < 0) {
     int r = std::exchange(e.pid, 0);
     return launch_failed(nullptr, &e, std::string("clone3: ") + sys::error_text(r));
