@@ -74,6 +74,16 @@ bool is_optional_and_read_only(const CgroupLayout::Hierarchy& h) {
   return ::access((h.mount_point + h.own_path).c_str(), W_OK) != 0;
 }
 
+// Each mount of cgroup v2 replaces the options of all others, such as systemd's nsdelegate.
+std::string host_v2_options(System& system) {
+  std::string mountinfo;
+  system.read_file("/proc/1/mountinfo", mountinfo, 8U << 20U);
+  for (const auto& mount : parse_mountinfo(mountinfo)) {
+    if (mount.type == "cgroup2") return mount.super_options;
+  }
+  return {};
+}
+
 }  // namespace
 
 bool CgroupLayout::has(std::string_view controller) const noexcept {
@@ -192,9 +202,9 @@ Result<void> mount_cgroup_hierarchies(System& system, const std::string& directo
     const std::string name = systemd ? "systemd" : controllers;
     const std::string target = directory + "/" + (unified ? "unified" : name);
     system.make_directory(target.c_str(), 0755);
-    const int r =
-        system.mount("cgroup", target.c_str(), unified ? "cgroup2" : "cgroup",
-                     MS_NOSUID | MS_NODEV | MS_NOEXEC, unified ? nullptr : controllers.c_str());
+    const std::string options = unified ? host_v2_options(system) : controllers;
+    const int r = system.mount("cgroup", target.c_str(), unified ? "cgroup2" : "cgroup",
+                               MS_NOSUID | MS_NODEV | MS_NOEXEC, options.c_str());
     if (r < 0 && r != -EBUSY && !systemd) {
       return errno_error(-r, "failed to mount cgroups at " + target);
     }
