@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <cmath>
 
 #include "cgroup/impl.hpp"
 #include "run_in_child.hpp"
@@ -16,10 +17,15 @@
 namespace skiff::sys {
 namespace {
 
-// KEP-2254: the linear map of [2, 262144] onto [1, 10000].
-std::uint64_t shares_to_weight(std::uint64_t shares) {
-  shares = std::clamp<std::uint64_t>(shares, 2, 262'144);
-  return 1 + ((shares - 2) * 9999) / 262'142;
+bool is_for_container(const CgroupLimits& limits) { return limits.oom_kills_group; }
+
+// Maps [2, 262144] onto [1, 10000]. The kubelet does so linearly for pods (KEP-2254). For
+// containers, runc 1.3.2 and later use a parabola in logarithmic scale that maps 1024 to 100.
+std::uint64_t cpu_weight(const CgroupLimits& limits) {
+  const auto shares = std::clamp<std::uint64_t>(limits.cpu_shares, 2, 262'144);
+  if (!is_for_container(limits)) return 1 + ((shares - 2) * 9999) / 262'142;
+  const double bits = std::log2(static_cast<double>(shares));
+  return static_cast<std::uint64_t>(std::ceil(std::pow(10.0, (bits - 1) * (bits + 126) / 612)));
 }
 
 std::string number_or_max(std::int64_t n) { return n < 0 ? "max" : std::to_string(n); }
@@ -78,7 +84,7 @@ Result<void> CgroupsImpl::set_cpu(const std::string& dir, bool unified,
   std::string period = std::to_string(limits.cpu_period_us ? limits.cpu_period_us : 100'000);
   if (unified) {
     if (limits.cpu_shares) {
-      SKIFF_CHECK(write(dir + "/cpu.weight", std::to_string(shares_to_weight(limits.cpu_shares))));
+      SKIFF_CHECK(write(dir + "/cpu.weight", std::to_string(cpu_weight(limits))));
     }
     if (limits.cpu_quota_us) {
       SKIFF_CHECK(write(dir + "/cpu.max", number_or_max(limits.cpu_quota_us) + " " + period));
@@ -121,8 +127,11 @@ Result<void> CgroupsImpl::set_memory_v1(const std::string& dir, std::int64_t byt
 Result<void> CgroupsImpl::set_memory_v2(const std::string& dir, const CgroupLimits& limits) {
   if (limits.memory_bytes) {
     SKIFF_CHECK(write(dir + "/memory.max", number_or_max(limits.memory_bytes)));
-    // The file is absent on kernels without swap.
-    system_.write_file((dir + "/memory.swap.max").c_str(), limits.memory_bytes < 0 ? "max" : "0");
+  }
+  // Upstream's NoSwap also covers containers without a limit. A kernel without swap lacks the file.
+  const bool no_swap = is_for_container(limits) || limits.memory_bytes > 0;
+  if (no_swap || limits.memory_bytes < 0) {
+    system_.write_file((dir + "/memory.swap.max").c_str(), no_swap ? "0" : "max");
   }
   if (limits.oom_kills_group) SKIFF_CHECK(write(dir + "/memory.oom.group", "1"));
   if (limits.memory_min_bytes > 0) {

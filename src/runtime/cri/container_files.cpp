@@ -166,9 +166,7 @@ Result<void> relabel_files(const ContainerContext& s, const RootSource& root,
 Result<void> make_cgroup(const ContainerContext& s, const Value& config) {
   std::string group = container_cgroup(s.sandbox, s.id);
   SKIFF_CHECK(s.cgroups->create(group));
-  sys::CgroupLimits limits = cgroup_limits(s.config.resources);
-  limits.oom_kills_group = true;
-  SKIFF_CHECK(s.cgroups->set_limits(group, limits));
+  SKIFF_CHECK(s.cgroups->set_limits(group, container_limits(s.config.resources)));
   return s.cgroups->set_devices(group, device_rules(config));
 }
 

@@ -374,7 +374,7 @@ Task<Result<void>> RuntimeImpl::update_container_resources(std::string id, Resou
   }
   auto work = [group = container_cgroup((*found_sandbox)->status.config, id), resources,
                cgroups = cgroups_.get()] {
-    return cgroups->set_limits(group, cgroup_limits(resources));
+    return cgroups->set_limits(group, container_limits(resources));
   };
   SKIFF_CO_CHECK(co_await env_.blocking->run(work));
   c->status.config.resources = resources;

@@ -123,6 +123,12 @@ sys::CgroupLimits cgroup_limits(const Resources& r) {
   return limits;
 }
 
+sys::CgroupLimits container_limits(const Resources& r) {
+  sys::CgroupLimits limits = cgroup_limits(r);
+  limits.oom_kills_group = true;
+  return limits;
+}
+
 ExitRecord parse_exit_record(std::string_view text) {
   ExitRecord record;
   while (!text.empty()) {

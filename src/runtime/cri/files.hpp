@@ -66,6 +66,7 @@ Result<void> make_directories(const std::string& path, unsigned mode = 0755);
 Result<void> remove_all(const std::string& path);
 
 sys::CgroupLimits cgroup_limits(const Resources& r);
+sys::CgroupLimits container_limits(const Resources& r);
 
 // The inputs for creating a sandbox: its files, cgroups, shm, and the shim, which creates the
 // namespaces.

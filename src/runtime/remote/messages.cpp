@@ -141,12 +141,13 @@ CgroupDriver cgroup_driver_of(const SandboxConfig& config) {
   return systemd ? CgroupDriver::systemd : CgroupDriver::cgroupfs;
 }
 
-std::string encode_resources(const Resources& r) {
+std::string encode_resources(const Resources& r, const StringMap& unified) {
   Message out;
   out.number(1, r.cpu_period_us).number(2, as_varint(r.cpu_quota_us)).number(3, r.cpu_shares);
   out.number(4, as_varint(r.memory_limit_bytes)).number(5, as_varint(r.oom_score_adj));
   for (const auto& [page, limit] : cgroup_limits(r).huge_pages)
     out.item(8, Message().text(1, page_size_name(page)).number(2, as_varint(limit)).take());
+  out.map(9, unified);
   return out.number(10, as_varint(r.memory_limit_bytes)).take();  // memory and swap together
 }
 
@@ -198,7 +199,7 @@ Result<void> check_supported(const ContainerConfig& config, const SandboxConfig&
 }
 
 std::string encode_container(const ContainerConfig& c, const SandboxStatus& sandbox,
-                             const RemoteOptions& options) {
+                             const RemoteOptions& options, const StringMap& unified) {
   Message out;
   out.item(1, Message().text(1, c.name).number(2, c.attempt).take());
   out.item(2, Message().text(1, c.image_id).text(18, c.image).take());
@@ -231,7 +232,7 @@ std::string encode_container(const ContainerConfig& c, const SandboxStatus& sand
   out.map(9, labels).map(10, annotations).text(11, c.log_path);
   out.number(12, c.stdin_open).number(13, c.stdin_once).number(14, c.tty);
   Message linux_config;
-  linux_config.item(1, encode_resources(c.resources));
+  linux_config.item(1, encode_resources(c.resources, unified));
   linux_config.item(2, container_security(c, sandbox.config, options));
   for (const std::string& name : c.cdi_devices) out.item(17, Message().text(1, name).take());
   return out.item(15, linux_config.take()).take();

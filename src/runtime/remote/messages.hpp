@@ -20,8 +20,9 @@ Result<void> check_supported(const ContainerConfig& config, const SandboxConfig&
                              const RuntimeInfo& runtime);
 // The mounts' sub paths must be resolved.
 std::string encode_container(const ContainerConfig& config, const SandboxStatus& sandbox,
-                             const RemoteOptions& options);
-std::string encode_resources(const Resources& resources);
+                             const RemoteOptions& options, const StringMap& unified);
+// `unified` has values for files of cgroup v2.
+std::string encode_resources(const Resources& resources, const StringMap& unified = {});
 
 // From a PodSandboxStatus and a ContainerStatus. A container's configuration has only what the
 // kubelet reads back: no command, environment, mounts or security context.

@@ -1,4 +1,6 @@
 // The calls that change or enter a CRI runtime's sandboxes and containers.
+#include <unistd.h>
+
 #include "cri/files.hpp"
 #include "remote/host_files.hpp"
 #include "remote/remote_runtime.hpp"
@@ -22,6 +24,17 @@ grpc::Message command_request(const std::string& id, const std::vector<std::stri
   request.text(1, id);
   for (const std::string& part : command) request.item(2, part);
   return request;
+}
+
+// A container does not swap, and an OOM kill ends all its processes. runc fails on a file that does
+// not exist, as with cgroup v1.
+StringMap unified_settings(const sys::Cgroups& cgroups, const SandboxConfig& pod) {
+  const std::string directory = cgroups.entry(pod_cgroup(pod)).unified_directory;
+  StringMap settings = {{"memory.oom.group", "1"}, {"memory.swap.max", "0"}};
+  std::erase_if(settings, [&](const auto& setting) {
+    return directory.empty() || ::access((directory + "/" + setting.first).c_str(), F_OK) != 0;
+  });
+  return settings;
 }
 
 }  // namespace
@@ -193,8 +206,10 @@ Task<Result<std::string>> RemoteRuntime::create_container(std::string sandbox_id
   auto bind = [directory, mounts = config.mounts] { return bind_sub_paths(mounts, directory); };
   auto binding = isolated_.run("bind " + directory, kVolumeTimeout, std::move(bind));
   SKIFF_CO_TRY(config.mounts, co_await std::move(binding));
+  SKIFF_CO_TRY(const sys::Cgroups* const cgroups, cgroups_of(sandbox.config));
+  const StringMap unified = unified_settings(*cgroups, sandbox.config);
   grpc::Message request;
-  request.text(1, sandbox_id).item(2, encode_container(config, sandbox, options_));
+  request.text(1, sandbox_id).item(2, encode_container(config, sandbox, options_, unified));
   request.item(3, encode_sandbox(sandbox.config, options_));
   auto creating = client_.call("RuntimeService/CreateContainer", request.take());
   SKIFF_CO_TRY(const Reply reply, co_await std::move(creating));

@@ -315,7 +315,7 @@ def limits_are_set_and_enforced():
     seen = machine.run(
         "skiff kubectl exec idle -- sh -c 'cd /sys/fs/cgroup; cat cpu.max cpu.weight memory.max /proc/1/oom_score_adj'"
     )
-    check(seen == "50000 100000\n20\n33554432\n-997\n", seen)
+    check(seen == "50000 100000\n59\n33554432\n-997\n", seen)
     machine.until("skiff kubectl top pod idle | grep Mi")
     machine.run("skiff kubectl delete pod large idle --now")
 

@@ -726,7 +726,7 @@ def pod_level_resources_are_resized():
         0.2,
     )
     check(
-        re.search(r"^(512|20)$", cluster.kubectl("logs", "shared", "-c", "main").stdout, re.M),
+        re.search(r"^(512|59)$", cluster.kubectl("logs", "shared", "-c", "main").stdout, re.M),
         "the CPU weight is not that of the pod's limit",
     )
     resize("32Mi")

@@ -223,6 +223,22 @@ TEST_CASE("a new cgroup v1 cpuset inherits CPUs and memory nodes") {
   CHECK(system.files["/cg/skiff/pods/b/cpuset.cpus"] == "1");
 }
 
+TEST_CASE("a container's v2 cgroup has runc's CPU weight, and no swap even without a limit") {
+  V2 v;
+  CgroupsImpl cgroups(v.system, v.layout, "/skiff");
+  REQUIRE(cgroups.create("a").has_value());
+  CgroupLimits limits;
+  limits.oom_kills_group = true;
+  const std::map<std::uint64_t, std::string> weights = {
+      {2, "1"}, {102, "17"}, {512, "59"}, {1024, "100"}, {262144, "10000"}};
+  for (const auto& [shares, weight] : weights) {
+    limits.cpu_shares = shares;
+    REQUIRE(cgroups.set_limits("a", limits).has_value());
+    CHECK(v.system.files["/cg/skiff/a/cpu.weight"] == weight);
+  }
+  CHECK(v.system.files["/cg/skiff/a/memory.swap.max"] == "0");
+}
+
 TEST_CASE("cgroup v2 limits") {
   V2 v;
   CgroupsImpl cgroups(v.system, v.layout, "/skiff");
