@@ -20,7 +20,13 @@ const sys::EmbeddedProgram* shim_program() {
   static std::atomic_flag warned;
   const sys::EmbeddedProgram* existing = shared.load();
   if (existing != nullptr || skiff_shim_image_begin == nullptr) return existing;
-  auto created = sys::EmbeddedProgram::create({+skiff_shim_image_begin, +skiff_shim_image_end});
+  const std::string_view image(+skiff_shim_image_begin, +skiff_shim_image_end);
+  auto created = sys::EmbeddedProgram::create(image);
+  // A fork in another thread can make it fail, most often that for another pod's shim.
+  for (int retries = 3; !created && retries > 0; --retries) {
+    if (shared.load() != nullptr) return shared.load();
+    created = sys::EmbeddedProgram::create(image);
+  }
   if (!created) {
     if (!warned.test_and_set()) {
       log::warn("runtime", "failed to prepare the shim program; a pod needs 1 MB more without it",

@@ -5,6 +5,7 @@ A test calls enter_namespace() first: the script re-executes itself inside a fre
 whose only link is lo, so that no packet for a pod or service can leave the machine. Everything
 created is removed at the end."""
 import base64
+import contextlib
 import fcntl
 import hashlib
 import http.client
@@ -383,6 +384,18 @@ class Cluster:
 
     def apply(self, *documents):
         self.kubectl("apply", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": documents}))
+
+    @contextlib.contextmanager
+    def traced(self, *options):
+        """Attaches strace to the server, but not to the programs that it starts. Yields the path of the trace."""
+        trace, threads = self.data / "trace", pathlib.Path(f"/proc/{self.process.pid}/task")
+        command = ["strace", "-f", "-p", str(self.process.pid), "-b", "execve", "-o", trace, *options]
+        with subprocess.Popen(command, stderr=subprocess.DEVNULL) as strace:
+            try:
+                wait_for("strace", lambda: all("TracerPid:\t0" not in text_of(p) for p in threads.glob("*/status")))
+                yield trace
+            finally:
+                strace.terminate()
 
     def shims(self):
         return shims_of(self.state)

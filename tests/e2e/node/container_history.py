@@ -124,17 +124,10 @@ def reboots():
 
 
 def the_end_of_a_pod_is_synced_once():
-    server, trace = testbed.process.pid, testbed.data / "trace"
-    command = ["strace", "-fy", "-p", str(server), "-b", "execve", "-o", trace, "-e", "trace=fsync,fdatasync"]
-    with subprocess.Popen(command, stderr=subprocess.DEVNULL) as strace:
-        try:
-            threads = pathlib.Path(f"/proc/{server}/task")
-            wait_for("strace", lambda: all("TracerPid:\t0" not in text_of(path) for path in threads.glob("*/status")))
-            testbed.create_pod("short", restartPolicy="Never", volumes=VOLUMES, containers=[counting("short", "")])
-            uid = testbed.get_pod("short")["metadata"]["uid"]
-            wait_for("the terminal state", (testbed.data / "kubelet/terminated" / uid).exists, 60)
-        finally:
-            strace.terminate()
+    with testbed.traced("-y", "--trace=fsync,fdatasync") as trace:
+        testbed.create_pod("short", restartPolicy="Never", volumes=VOLUMES, containers=[counting("short", "")])
+        uid = testbed.get_pod("short")["metadata"]["uid"]
+        wait_for("the terminal state", (testbed.data / "kubelet/terminated" / uid).exists, 60)
     syncs = [line for line in text_of(trace).splitlines() if uid in line]
     check(len(syncs) == 1, f"the syncs of the pod's files: {syncs}")
 

@@ -2,12 +2,10 @@
 """Shims run a small embedded program: each needs little memory, has its own addresses, and cannot be changed."""
 import errno
 import os
-import pathlib
 import re
-import subprocess
 
 import harness
-from harness import Cluster, busybox_pod, check, text_of, wait_for
+from harness import Cluster, busybox_pod, check, text_of
 
 PRIVATE_KB = 200  # the budget of a shim with one container; the whole binary needs 1,400
 
@@ -61,18 +59,20 @@ def the_program_cannot_be_changed():
 
 
 def pods_start_if_the_program_is_refused():
-    server = cluster.process.pid
-    command = ["strace", "-f", "-p", str(server), "-b", "execve", "-o", "/dev/null", "-e", "trace=execveat"]
-    with subprocess.Popen([*command, "-e", "inject=execveat:error=EACCES:when=1"], stderr=subprocess.DEVNULL) as strace:
-        try:
-            threads = pathlib.Path(f"/proc/{server}/task")
-            wait_for("strace", lambda: all("TracerPid:\t0" not in text_of(path) for path in threads.glob("*/status")))
-            shim = start_pod("refused")
-        finally:
-            strace.terminate()
+    with cluster.traced("--trace=execveat", "--inject=execveat:error=EACCES:when=1"):
+        shim = start_pod("refused")
     check(is_whole_binary(shim), "the execution was not refused, so this test proves nothing")
     check(os.statvfs(f"/proc/{shim}/exe").f_flag & os.ST_RDONLY, "the shim's executable is on a writable mount")
     check(not is_whole_binary(start_pod("accepted")), "later shims run the whole binary too")
+
+
+def a_busy_program_file_is_created_again():
+    cluster.stop()
+    cluster.start()
+    with cluster.traced("--trace=fsconfig", "--inject=fsconfig:error=EBUSY:when=3") as trace:
+        shim = start_pod("busy")
+    check(re.search("RECONFIGURE.*INJECTED", text_of(trace), re.S), "nothing failed, so this test proves nothing")
+    check(not is_whole_binary(shim), "the shim runs the whole binary")
 
 
 raise SystemExit(
@@ -83,6 +83,7 @@ raise SystemExit(
             shims_share_the_file_but_not_addresses,
             the_program_cannot_be_changed,
             pods_start_if_the_program_is_refused,
+            a_busy_program_file_is_created_again,
         ],
         cluster,
     )
