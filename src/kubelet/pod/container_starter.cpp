@@ -56,6 +56,10 @@ Task<TimePoint> ContainerStarter::start_all(std::vector<std::string> names) {
 Task<std::optional<TimePoint>> ContainerStarter::start(std::string name) {
   if (!find_container(*pod_, name).is_set()) co_return TimePoint::max();
   if (const auto later = update_back_off(find_container(*pod_, name))) co_return later;
+  if (const auto next = next_creation_.find(name);
+      next != next_creation_.end() && next->second > ctx_.env.clock->now()) {
+    co_return next->second;
+  }
   std::optional<PullOutcome> pulled = co_await pull(name);
   if (!pulled) co_return TimePoint();
   if (!pulled->image && pulled->problem.unreachable && ctx_.options.reuse_last_image) {
@@ -258,6 +262,7 @@ Task<Result<void>> ContainerStarter::create_and_start(std::string name, runtime:
   const Result<std::string> id =
       co_await measure_runtime(ctx_.env, "create_container", std::move(creating));
   if (!id) {
+    next_creation_[name] = ctx_.env.clock->now() + kStartRetryDelay;
     // Only the runtime can tell that a subPath is invalid, but it is an error in the pod's spec.
     const bool sub_path = id.error().reason == runtime::kInvalidSubPath;
     co_return report_failure(name, sub_path ? kConfigError : kCreateError, id.error());

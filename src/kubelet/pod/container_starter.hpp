@@ -67,6 +67,8 @@ class ContainerStarter {
   std::map<std::string, Waiting> waiting_;
   std::map<std::string, CrashLoop> crash_loops_;      // by container name
   std::map<std::string, std::string> image_volumes_;  // image IDs by volume name
+  // By container name. A runtime's error can differ each time, and each new status causes a sync.
+  std::map<std::string, TimePoint> next_creation_;
   EnvironmentBudget environments_;
 };
 

@@ -95,7 +95,11 @@ void set_user(api::Editor<corev1::ContainerStatus> out, const ContainerStatus& s
 void set_container_status(api::Editor<corev1::ContainerStatus> out, corev1::Pod pod,
                           corev1::Container container, const StatusInput& in) {
   const std::string& name = container.name();
+  const bool runs_once = is_init_container(pod, name) && !is_sidecar(container);
   const ContainerStatus* s = in.observed.container(name);
+  const ContainerStatus* previous = in.previous.contains(name) ? &in.previous.at(name) : nullptr;
+  // It has completed, and someone has removed it from the runtime.
+  if (runs_once && s == nullptr && initialized(pod, in.observed)) std::swap(s, previous);
   const Health* health = in.observed.health_of(name);
   const bool running = s != nullptr && s->state == ContainerState::running;
   const bool exited = s != nullptr && s->state == ContainerState::exited;
@@ -106,14 +110,14 @@ void set_container_status(api::Editor<corev1::ContainerStatus> out, corev1::Pod 
   const auto last_state = out.last_state();
   if (awaits_restart) {
     set_terminated(last_state, *s, in);
-  } else if (const auto previous = in.previous.find(name); previous != in.previous.end()) {
-    set_terminated(last_state, previous->second, in);
+  } else if (previous != nullptr) {
+    set_terminated(last_state, *previous, in);
   }
-  const bool init_completed =
-      is_init_container(pod, name) && !is_sidecar(container) && exited && s->exit_code == 0;
+  const bool ready =
+      runs_once ? exited && s->exit_code == 0 : running && health != nullptr && health->ready;
   const bool ephemeral = is_ephemeral(pod, name);  // never probed
   const auto restarts = in.restarts.find(name);
-  out.set_ready(!ephemeral && (init_completed || (running && health != nullptr && health->ready)))
+  out.set_ready(!ephemeral && ready)
       .set_restart_count(restarts != in.restarts.end() ? restarts->second : 0)
       .set_image(container.image())
       .set_image_id(s != nullptr ? s->config.image_id : "");

@@ -18,6 +18,7 @@ class FakeRuntime : public runtime::Runtime {
   std::vector<std::string> history;
   std::map<std::string, runtime::SandboxStatus> sandboxes;
   bool create_throws = false;
+  int create_failures = 0;  // still to come
   std::map<std::string, runtime::ContainerStatus> containers;
   std::function<void(const runtime::ContainerStatus&)> on_start;  // may be empty
   int exec_exit_code = 0;
@@ -84,6 +85,7 @@ class FakeRuntime : public runtime::Runtime {
   Task<Result<std::string>> create_container(std::string sandbox,
                                              runtime::ContainerConfig config) override {
     SKIFF_ENSURE(!create_throws, "injected failure");
+    if (create_failures > 0) co_return unavailable("failure " + std::to_string(create_failures--));
     runtime::ContainerStatus s;
     s.id = config.name + "-" + std::to_string(next_++);
     s.sandbox_id = sandbox;

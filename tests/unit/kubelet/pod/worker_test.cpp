@@ -30,7 +30,9 @@ TEST_CASE("init containers run first, and again in a new sandbox") {
             "}, {name: j, " + kDemo + "}]}");
   node.start();
   CHECK(node.runtime.history == std::vector<std::string>{"run i"});
+  CHECK_FALSE(node.status()["initContainerStatuses"].items()[0]["ready"].as_bool());
   node.exit("i", 0);
+  CHECK(node.status()["initContainerStatuses"].items()[0]["ready"].as_bool());
   node.exit("j", 0);
   CHECK(node.runtime.history == std::vector<std::string>{"run i", "run j", "run a"});
   node.runtime.sandboxes.begin()->second.state = runtime::SandboxState::not_ready;
@@ -69,6 +71,17 @@ TEST_CASE("a container that keeps failing is restarted at once, then after 10 s,
   node.loop.run(11min);
   node.exit("a", 1);
   CHECK(node.runtime.history.size() == runs + 1);
+}
+
+TEST_CASE("a sync does not hasten the retry of a container that the runtime has refused") {
+  Node node("{containers: [{name: a, " + kDemo + "}]}");
+  node.runtime.create_failures = 1;
+  node.start();
+  node.worker->request_sync();
+  node.loop.run(1s);
+  CHECK(node.waiting() == "CreateContainerError");
+  node.loop.run(10s);
+  CHECK(node.runtime.running() == 1);
 }
 
 TEST_CASE("a pod whose containers are not restarted ends, and is not run again") {
