@@ -9,6 +9,8 @@ namespace skiff::runtime {
 inline constexpr ErrorReason kInvalidSubPath{"InvalidSubPath"};
 // The CRI runtime did not answer, so nothing is known about the outcome.
 inline constexpr ErrorReason kRuntimeUnreachable{"RuntimeUnreachable"};
+// stop_container(), exec_sync(): a CRI runtime failed, which says nothing about the container.
+inline constexpr ErrorReason kRuntimeFailed{"RuntimeFailed"};
 // ImageStore::pull(): the node does not trust the registry's certificate, or the other way round.
 inline constexpr ErrorReason kRegistryCertificate{"RegistryCertificate"};
 

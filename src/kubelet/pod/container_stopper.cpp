@@ -1,7 +1,9 @@
 #include "pod/container_stopper.hpp"
 
 #include "pod/lifecycle_hooks.hpp"
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/contain.hpp"
+#include "skiff/runtime/error_reasons.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -35,28 +37,37 @@ std::optional<Duration> probe_grace_period(corev1::Container container, Kill::Re
 }  // namespace
 
 Task<void> ContainerStopper::stop_without_hook(std::string name, std::string id, Duration grace) {
-  const Duration timeout = grace > Duration(0) ? std::max(grace, kMinGracePeriod) : Duration(0);
-  const Result<void> stopped = co_await ctx_.runtime.stop_container(id, timeout);
-  if (stopped) co_return;
-  log::warn("kubelet", "failed to stop container",
-            {{"pod", pod_->key().to_string()}, {"container", name}, {"error", stopped.error()}});
-  pod_.event("Warning", "FailedKillPod",
-             "Failed to stop container " + name + ": " + stopped.error().message);
+  return stop(std::move(name), std::move(id), grace, false);
 }
 
-Task<void> ContainerStopper::stop(std::string name, std::string id, Duration grace) {
+// As upstream, each attempt has the whole grace period: the last one may not have sent the signal.
+Task<void> ContainerStopper::stop(std::string name, std::string id, Duration grace,
+                                  bool with_hook) {
   const PodPtr pod = pod_.ptr();
   const corev1::Container container = find_container(*pod, name);
   const corev1::LifecycleHandler hook = container.lifecycle().pre_stop();
-  if (hook.is_set() && grace > Duration(0)) {
-    const TimePoint deadline = ctx_.env.clock->now() + grace;
-    auto running = run_hook(&pod_, container, hook, id, sandbox_.probe_address(), grace);
-    const Result<void> done = co_await std::move(running);
-    if (!done)
-      pod_.event("Warning", "FailedPreStopHook", "PreStopHook failed: " + done.error().message);
-    grace = std::max<Duration>(deadline - ctx_.env.clock->now(), kMinGracePeriod);
+  Clock& clock = *ctx_.env.clock;
+  for (Backoff delays(1s, 10s);;) {
+    const TimePoint deadline = clock.now() + grace;
+    Duration rest = grace;
+    if (with_hook && hook.is_set() && grace > Duration(0)) {
+      auto running = run_hook(&pod_, container, hook, id, sandbox_.probe_address(), grace);
+      const Result<void> done = co_await std::move(running);
+      if (!done)
+        pod_.event("Warning", "FailedPreStopHook", "PreStopHook failed: " + done.error().message);
+      with_hook = !done && done.error().reason == runtime::kRuntimeFailed;
+      rest = deadline - clock.now();
+    }
+    const Duration timeout = grace > Duration(0) ? std::max(rest, kMinGracePeriod) : Duration(0);
+    const Result<void> stopped = co_await ctx_.runtime.stop_container(id, timeout);
+    if (stopped) co_return;
+    log::warn("kubelet", "failed to stop container",
+              {{"pod", pod_->key().to_string()}, {"container", name}, {"error", stopped.error()}});
+    pod_.event("Warning", "FailedKillPod",
+               "Failed to stop container " + name + ": " + stopped.error().message);
+    if (stopped.error().reason != runtime::kRuntimeFailed) co_return;
+    co_await clock.sleep_for(delays.next());
   }
-  co_await stop_without_hook(name, id, grace);
 }
 
 Task<void> ContainerStopper::kill(std::vector<Kill> kills) {

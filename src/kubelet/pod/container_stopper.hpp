@@ -1,6 +1,6 @@
 // Stops a pod's containers: the preStop hook, the stop signal, and SIGKILL after the grace period.
-// Failures are logged and reported as Events, and leave the container running. Use on the event
-// loop.
+// Failures are logged and reported as Events, and leave the container running. Those of a CRI
+// runtime are retried until it has stopped. Use on the event loop.
 #pragma once
 
 #include <memory>
@@ -31,7 +31,7 @@ class ContainerStopper {
   Task<void> stop_without_hook(std::string name, std::string id, Duration grace);
 
  private:
-  Task<void> stop(std::string name, std::string id, Duration grace);
+  Task<void> stop(std::string name, std::string id, Duration grace, bool with_hook = true);
   // Runs stop() until it does not throw, then counts down `remaining` and wakes stop_all().
   Task<void> stop_and_count(std::string name, std::string id, Duration grace,
                             std::shared_ptr<int> remaining);

@@ -107,7 +107,11 @@ Task<void> Prober::run(WatchedPtr w, ProbeType type) {
     const Result<void> result = co_await probe_once(&target, probe);
     if (w->forgotten) break;
     // As upstream: a probe that could not be run says nothing about the container.
-    if (!result && result.error().reason == runtime::kRuntimeUnreachable) {
+    if (!result && result.error().reason == runtime::kRuntimeFailed) {
+      events_.event(*target.pod, "Warning", "Unhealthy",
+                    std::string(name_of(type)) +
+                        " probe errored and resulted in unknown state: " + result.error().message,
+                    target.field_path);
       co_await env_.clock->sleep_for(period);
       continue;
     }

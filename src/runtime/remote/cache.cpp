@@ -1,4 +1,6 @@
 // Caches the state of a CRI runtime by listing it every second, as upstream's kubelet does.
+#include <unistd.h>
+
 #include <set>
 
 #include "cri/codec.hpp"
@@ -18,6 +20,25 @@ constexpr Duration kRelistPeriod = 1s, kLogCheckPeriod = 10s;
 constexpr Duration kQueryTimeout = 10s;
 // As upstream: a shorter outage, such as a restart, leaves the node ready.
 constexpr Duration kMaxOutage = 30s;
+
+// containerd reports its network as ready without looking for the plugins.
+Result<void> check_cni_plugins(const api::Value& cni) {
+  const auto& directories = cni["PluginDirs"].items();
+  for (const api::Value& network : cni["Networks"].items()) {
+    for (const api::Value& plugin : network["Config"]["Plugins"].items()) {
+      const std::string type = plugin["Network"]["type"].as_string();
+      const auto has_plugin = [&](const api::Value& directory) {
+        return ::access((directory.as_string() + "/" + type).c_str(), X_OK) == 0;
+      };
+      if (directories.empty() || std::ranges::any_of(directories, has_plugin)) continue;
+      const std::string directory = directories.front().as_string();
+      return unavailable("failed to find the CNI plugin \"" + type + "\" in " + directory +
+                         (type == "skiff" ? "; start skiff with --cni-bin-dir " + directory
+                                          : "; install it there"));
+    }
+  }
+  return {};
+}
 
 }  // namespace
 
@@ -185,6 +206,16 @@ Task<std::string> RemoteRuntime::netns_path(std::string sandbox_id) {
   co_return "";
 }
 
+// For network statistics. Zero if the runtime's verbose status lacks it.
+Task<int> RemoteRuntime::container_pid(std::string id) {
+  auto calling = client_.call("RuntimeService/ContainerStatus",
+                              grpc::Message().text(1, id).number(2, 1).take(), kQueryTimeout);
+  const Result<Reply> reply = co_await std::move(calling);
+  if (!reply) co_return 0;
+  const Result<api::Value> details = api::parse_json(reply->entry(2, "info"));
+  co_return details ? static_cast<int>((*details)["pid"].as_int()) : 0;
+}
+
 Task<Result<void>> RemoteRuntime::refresh_container(std::string id) {
   const KeyedMutex::Lock lock = co_await refreshing_.lock(id);
   const Result<Reply> reply = co_await client_.call_on("RuntimeService/ContainerStatus", id);
@@ -193,6 +224,7 @@ Task<Result<void>> RemoteRuntime::refresh_container(std::string id) {
     ContainerStatus status = decode_container(reply->message(1));
     status.runtime_name = info_.name;
     co_await load_resources(id, &status.config.resources);
+    if (status.state == ContainerState::running) status.pid = co_await container_pid(id);
     containers_[id] = std::move(status);
   }
   const auto known = containers_.find(id);
@@ -311,6 +343,10 @@ Task<Result<std::string>> check_remote_runtime(Env env, std::string socket) {
   SKIFF_CO_TRY(const RuntimeInfo info, co_await remote::inspect_runtime(&client));
   if (!info.ready) co_return unavailable(info.message);
   if (!info.network_message.empty()) co_return unavailable(info.network_message);
+  const std::string no_sandbox;
+  auto calling = client.details(no_sandbox, "cniconfig");
+  SKIFF_CO_TRY(const api::Value cni, co_await std::move(calling));
+  SKIFF_CO_CHECK(remote::check_cni_plugins(cni));
   co_return info.name + " " + info.version;
 }
 

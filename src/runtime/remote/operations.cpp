@@ -8,11 +8,30 @@
 #include "remote/systemd_slices.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/runtime/cgroup_name.hpp"
+#include "skiff/runtime/error_reasons.hpp"
 
 namespace skiff::runtime::remote {
 namespace {
 
 constexpr Duration kVolumeTimeout = 2min;
+constexpr Duration kStatsTimeout = 5s;  // containerd waits for every shim, also for one that hangs
+
+// While containerd starts or stops, its errors have the same gRPC status as any other.
+Error runtime_failure(Error error) {
+  error.reason = kRuntimeFailed;
+  return error;
+}
+
+// Empty for a container in a sandbox such as gVisor, which has no processes on the host.
+std::optional<sys::CgroupStats> container_cgroup_stats(const sys::Cgroups& cgroups,
+                                                       const std::string& pod,
+                                                       const std::string& id) {
+  for (const std::string& name : {id, "cri-containerd-" + id + ".scope"}) {
+    Result<sys::CgroupStats> stats = cgroups.stats(pod + "/" + name);
+    if (stats && stats->processes > 0) return std::move(*stats);
+  }
+  return std::nullopt;
+}
 
 std::uint64_t whole_seconds(Duration d) {
   return static_cast<std::uint64_t>(
@@ -92,6 +111,12 @@ Task<Result<std::string>> RemoteRuntime::run_sandbox(SandboxConfig config) {
   auto running = client_.call("RuntimeService/RunPodSandbox", request.take(), 2 * Client::kTimeout);
   const Result<Reply> reply = co_await std::move(running);
   if (!reply) {
+    // The caller can only remove a sandbox that this call has left if it is in the cache.
+    for (;;) {
+      const Result<void> listed = co_await relist();
+      if (listed) break;
+      co_await env_.clock->sleep_for(1s);
+    }
     auto remove = [cgroups, group = pod_cgroup(config)] { return cgroups->remove(group); };
     (void)co_await cgroup_thread_.run(std::move(remove));  // fails if another sandbox uses it
     co_return reply.error();
@@ -131,7 +156,10 @@ Task<Result<void>> RemoteRuntime::remove_sandbox(std::string id) {
   auto remove = [cgroups, group = pod_cgroup(sandbox->config), is_last_of_pod,
                  file = resources_file(id)] {
     ::unlink(file.c_str());
-    return is_last_of_pod ? cgroups->remove(group) : Result<void>();
+    if (!is_last_of_pod) return Result<void>();
+    // A runtime that crashes can lose track of processes. If any survive, the removal fails.
+    (void)cgroups->kill(group);
+    return cgroups->remove(group);
   };
   SKIFF_CO_CHECK(co_await cgroup_thread_.run(std::move(remove)));
   removed_slice_ = removed_slice_ || cgroups == slices_.get();
@@ -210,7 +238,9 @@ Task<Result<std::string>> RemoteRuntime::create_container(std::string sandbox_id
   const StringMap unified = unified_settings(*cgroups, sandbox.config);
   grpc::Message request;
   request.text(1, sandbox_id).item(2, encode_container(config, sandbox, options_, unified));
-  request.item(3, encode_sandbox(sandbox.config, options_));
+  SandboxConfig pod = sandbox.config;
+  pod.privileged |= config.security.privileged;  // an ephemeral container is newer than its sandbox
+  request.item(3, encode_sandbox(pod, options_));
   auto creating = client_.call("RuntimeService/CreateContainer", request.take());
   SKIFF_CO_TRY(const Reply reply, co_await std::move(creating));
   const std::string id = reply.text(1);
@@ -238,8 +268,11 @@ Task<Result<void>> RemoteRuntime::stop_container(std::string id, Duration grace)
       client_.call("RuntimeService/StopContainer",
                    grpc::Message().text(1, id).number(2, whole_seconds(grace)).take(), wait);
   const Result<Reply> stopped = co_await std::move(stopping);
-  if (!stopped && stopped.error().code != Code::not_found) co_return stopped.error();
-  co_return co_await refresh_container(id);
+  if (!stopped && stopped.error().code != Code::not_found)
+    co_return runtime_failure(stopped.error());
+  const Result<void> refreshed = co_await refresh_container(id);
+  if (!refreshed) co_return runtime_failure(refreshed.error());
+  co_return refreshed;
 }
 
 Task<Result<void>> RemoteRuntime::remove_container(std::string id) {
@@ -270,11 +303,13 @@ Task<Result<ExecResult>> RemoteRuntime::exec_sync(std::string id, std::vector<st
   auto running =
       client_.call("RuntimeService/ExecSync",
                    command_request(id, command).number(3, whole_seconds(timeout)).take(), wait);
-  SKIFF_CO_TRY(const Reply reply, co_await std::move(running));
+  const Result<Reply> reply = co_await std::move(running);
+  if (!reply && reply.error().code == Code::timeout) co_return reply.error();
+  if (!reply) co_return runtime_failure(reply.error());
   ExecResult result;
-  result.exit_code = static_cast<int>(reply.number(3));
-  result.out = reply.text(1);
-  result.err = reply.text(2);
+  result.exit_code = static_cast<int>(reply->number(3));
+  result.out = reply->text(1);
+  result.err = reply->text(2);
   co_return result;
 }
 
@@ -313,20 +348,35 @@ Task<Result<void>> RemoteRuntime::reopen_log(std::string id) {
   co_return Result<void>();
 }
 
-// From the runtime, because a container in a sandbox such as gVisor has no cgroup of its own.
+// Cgroups come first: they have more figures than the CRI, and eviction must work without an
+// answer.
 Task<Result<std::vector<ContainerUsage>>> RemoteRuntime::container_stats(std::string sandbox_id) {
-  auto calling =
-      client_.call("RuntimeService/ListContainerStats",
-                   grpc::Message().item(1, grpc::Message().text(2, sandbox_id).take()).take());
-  SKIFF_CO_TRY(const Reply reply, co_await std::move(calling));
+  auto calling = client_.call(
+      "RuntimeService/ListContainerStats",
+      grpc::Message().item(1, grpc::Message().text(2, sandbox_id).take()).take(), kStatsTimeout);
+  const Result<Reply> reply = co_await std::move(calling);
+  std::map<std::string, Reply> reported;
+  if (reply) {
+    for (const Reply& stats : reply->messages(1)) reported[stats.message(1).text(1)] = stats;
+  }
   std::vector<ContainerUsage> out;
-  for (const Reply& stats : reply.messages(1)) {
-    const Result<ContainerStatus> c = container_status(stats.message(1).text(1));
-    if (!c || c->state != ContainerState::running || !stats.has(2)) continue;
-    Usage usage = decode_usage(stats, env_.clock->wall());
+  const std::vector<ContainerStatus> all = list_containers();
+  for (const ContainerStatus& c : all) {
+    if (!sandbox_id.empty() && c.sandbox_id != sandbox_id) continue;
+    const auto sandbox = sandboxes_.find(c.sandbox_id);
+    if (c.state != ContainerState::running || sandbox == sandboxes_.end()) continue;
+    SKIFF_CO_TRY(const sys::Cgroups* const cgroups, cgroups_of(sandbox->second.config));
+    auto read = [cgroups, pod = pod_cgroup(sandbox->second.config), id = c.id] {
+      return container_cgroup_stats(*cgroups, pod, id);
+    };
+    const std::optional<sys::CgroupStats> measured = co_await env_.blocking->run(std::move(read));
+    const Reply& stats = reported[c.id];
+    if (!measured && !stats.has(2)) continue;
+    const WallTime now = env_.clock->wall();
+    Usage usage = measured ? Usage{*measured, now} : decode_usage(stats, now);
     usage.memory_limit = static_cast<std::uint64_t>(
-        std::max<std::int64_t>(c->config.resources.memory_limit_bytes, 0));
-    out.push_back({c->id, c->sandbox_id, c->config.name, std::move(usage),
+        std::max<std::int64_t>(c.config.resources.memory_limit_bytes, 0));
+    out.push_back({c.id, c.sandbox_id, c.config.name, std::move(usage),
                    stats.message(4).message(3).number(1)});
   }
   co_return out;

@@ -53,6 +53,7 @@ class RemoteRuntime final : public Runtime {
   Task<Result<void>> refresh_sandbox(std::string id);
   Task<Result<void>> refresh_container(std::string id);
   Task<std::string> netns_path(std::string sandbox_id);
+  Task<int> container_pid(std::string id);
   Task<void> rotate_logs();
   void emit(RuntimeEvent::Type type, const std::string& sandbox_id, std::string container_id = "");
   std::string owner_filter(std::uint32_t field) const;

@@ -155,6 +155,7 @@ class SystemdSlices final : public sys::Cgroups {
   // Below the node's slice.
   std::string path_of(const std::string& group) const {
     std::vector<std::string> units = slice_units(root_, group);
+    if (group.ends_with(".scope")) units.back() = fs::path(group).filename();  // a container
     units.erase(units.begin());
     return join(units, "/");
   }

@@ -95,6 +95,8 @@ def pods_are_measured():
     summary = json.loads(node.kubectl("get", "--raw", f"/api/v1/nodes/{name}/proxy/stats/summary").stdout)
     pod = next(pod for pod in summary["pods"] if pod["podRef"]["name"] == "limited")
     check(pod["cpu"]["usageCoreNanoSeconds"] > 0 and 0 < pod["memory"]["workingSetBytes"] < 48 << 20, pod)
+    metrics = node.kubectl("get", "--raw", f"/api/v1/nodes/{name}/proxy/metrics/cadvisor").stdout
+    check('container_cpu_cfs_periods_total{container="box"' in metrics, "the container's cgroup was not read")
 
 
 def dns_is_served_in_its_pod():
