@@ -320,15 +320,18 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
   const std::string data_dir = cli::installed_data_dir();
   const bool packaged = requested.installer == Installer::package;
   const std::string path = program_of(requested.installer);
-  SKIFF_CO_CHECK(keep_previous_binary(path));
+  std::error_code ec;
+  Upgrade::Scope scope;
+  // Repeating an upgrade must not replace the previous release, which a manual rollback needs.
+  scope.program = packaged || !fs::exists(previous_program(path), ec) || !is_own_binary_installed();
+  if (scope.program) SKIFF_CO_CHECK(keep_previous_binary(path));
   if (!packaged) SKIFF_CO_CHECK(service->install(service_spec(requested)));
   SKIFF_CO_CHECK(service->stop());
   // The copy of the state guards against a faulty new version. A Raft member must keep what it has
   // acknowledged, however, and a hardened control plane's files are not root's to handle.
-  std::error_code ec;
-  const bool is_single_server = !agent && !fs::exists(data_dir + "/server.json", ec);
+  scope.state = !agent && !fs::exists(data_dir + "/server.json", ec);
   Upgrade upgrade(data_dir);
-  if (const Result<void> begun = upgrade.begin(is_single_server); !begun) {
+  if (const Result<void> begun = upgrade.begin(scope); !begun) {
     // On a full disk, for example. The service must not stay stopped.
     upgrade.finish();
     SKIFF_CO_CHECK(restart_services(*service));
@@ -476,8 +479,15 @@ Result<Installation> plan_installation(std::vector<std::string> flags, Mode mode
   SKIFF_TRY(out.options, parse_with_saved(agent, out.flags, cli::kInstalledConfig));
   if (out.control_plane) SKIFF_CHECK(check_hardened_options(*out.control_plane, out.options));
   std::error_code ec;
-  if (agent && fs::exists(out.options.data_dir + "/pki/ca.key", ec)) {
+  const bool has_ca_key = fs::exists(out.options.data_dir + "/pki/ca.key", ec);
+  if (agent && has_ca_key) {
     return Error{Code::conflict, "this machine is a server; run skiff uninstall first"};
+  }
+  // As after `skiff uninstall --keep-data`, which removes the service that had the role.
+  if (!agent && has_joined(out.options.data_dir) && !has_ca_key) {
+    return Error{Code::conflict, out.options.data_dir + " has the data of an agent; add " +
+                                     (has_control_plane_data() ? "--hardened" : "--agent") +
+                                     ", or run skiff uninstall first"};
   }
   if (!out.options.disabled("kubelet")) SKIFF_CHECK(sys::check_kernel());
   if (!agent) SKIFF_CHECK(agent::check_cidrs_of_new_cluster(out.options));

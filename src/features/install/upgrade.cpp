@@ -21,6 +21,8 @@ namespace fs = std::filesystem;
 // The marker is renamed between these two names, which needs no free space.
 constexpr const char* kPendingMarker = "/pending";
 constexpr const char* kConfirmedMarker = "/confirmed";
+// Exists if a rollback must leave the binary alone.
+constexpr const char* kSameProgramMarker = "/same-program";
 constexpr const char* kStateFiles[] = {"/state.db", "/state.db-wal", "/state.db-mark"};
 constexpr const char* kSettingsFiles[] = {kEnvironmentFile, kControlPlaneConfig,
                                           cli::kHardenedKubeconfig, cli::kInstalledConfig};
@@ -75,7 +77,7 @@ bool Upgrade::lock() {
   return !lock_ || ::flock(lock_.get(), LOCK_EX | LOCK_NB) == 0;
 }
 
-Result<void> Upgrade::begin(bool with_state) {
+Result<void> Upgrade::begin(Scope scope) {
   finish();
   SKIFF_CHECK(files::make_private_directory(directory_));
   if (!lock()) return Error{Code::conflict, "another upgrade is in progress"};
@@ -83,9 +85,10 @@ Result<void> Upgrade::begin(bool with_state) {
     if (file_exists(path)) SKIFF_CHECK(copy_durably(path, saved_copy(directory_, path)));
   }
   for (const char* name : kStateFiles) {
-    if (!with_state || !file_exists(data_dir_ + name)) continue;
+    if (!scope.state || !file_exists(data_dir_ + name)) continue;
     SKIFF_CHECK(copy_durably(data_dir_ + name, directory_ + name));
   }
+  if (!scope.program) SKIFF_CHECK(files::write_private(directory_ + kSameProgramMarker, ""));
   return files::write_private(directory_ + kPendingMarker, "");
 }
 
@@ -106,7 +109,9 @@ Result<void> Upgrade::roll_back(const std::string& program) {
       }
     }
   }
-  SKIFF_CHECK(replace_with_link(previous_program(program), program));
+  if (!file_exists(directory_ + kSameProgramMarker)) {
+    SKIFF_CHECK(replace_with_link(previous_program(program), program));
+  }
   if (!file_exists(saved_copy(directory_, kEnvironmentFile))) ::unlink(kEnvironmentFile);
   for (const char* path : kSettingsFiles) SKIFF_CHECK(restore_settings(directory_, path));
   finish();

@@ -25,12 +25,16 @@ class Upgrade {
 
   // Returns false if another process is upgrading.
   bool lock();
-  // Saves the configuration and, with `with_state`, the database; the upgrade is then pending. The
-  // service must be stopped, and previous_program() must be its binary.
-  Result<void> begin(bool with_state);
+  // What a rollback restores besides the configuration.
+  struct Scope {
+    bool state = false;
+    bool program = false;  // previous_program() must be the service's binary
+  };
+  // Saves what a rollback needs; the upgrade is then pending. The service must be stopped.
+  Result<void> begin(Scope scope);
   // Whether the new version has yet to complete a start.
   bool pending() const;
-  // Restores what begin() saved, and the previous version of `program`. The service must be
+  // Restores what begin() covered, where `program` is the service's binary. The service must be
   // stopped. If this is interrupted, the upgrade is pending and the call can be repeated.
   Result<void> roll_back(const std::string& program);
   // Keeps the installed version, and removes the saved files.

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """skiff install and uninstall, on a machine whose /etc and /usr/local are this test's own, with a stand-in for systemd."""
+import filecmp
 import itertools
 import os
 import pathlib
@@ -143,6 +144,17 @@ def an_upgrade_keeps_pods():
     check(saved == PROXY and os.stat("/etc/skiff.env").st_mode & 0o077 == 0, "the proxy is kept, privately")
 
 
+def a_repeated_upgrade_keeps_the_previous_release():
+    """Also if it is rolled back, here because the service does not start."""
+    shutil.copy(home / "newer", home / "broken")
+    check(skiff(home / "newer", "install", "--", "--https-port", "7444", ok=False).returncode == 1, "it has started")
+    check(filecmp.cmp(home / "newer", "/usr/local/bin/skiff"), "the rollback has changed the binary")
+    check("7444" not in harness.text_of("/etc/skiff.yaml"), "the settings were not rolled back")
+    (home / "broken").unlink()
+    skiff(home / "newer", "install")
+    check(not filecmp.cmp(home / "newer", "/usr/local/bin/skiff.previous"), "the previous release is lost")
+
+
 def failed_upgrades_roll_back():
     """One cannot be started at all, the other runs and never becomes ready."""
     before, pod = pathlib.Path("/usr/local/bin/skiff").read_bytes(), running()
@@ -267,8 +279,15 @@ def an_upgrade_keeps_an_agent_an_agent():
     check("skiff agent" in harness.text_of(UNIT), harness.text_of(UNIT))
 
 
+def no_server_is_installed_on_the_data_of_an_agent():
+    skiff(SKIFF, "uninstall", "--keep-data")
+    (disk / "agent.json").write_text("{}")  # as after a join
+    done = skiff(SKIFF, "install", "--", "--data-dir", disk, ok=False)
+    check("add --agent" in done.stderr and not os.path.exists(UNIT), done.stdout + done.stderr)
+
+
 def an_agent_is_installed_with_a_kubeconfig():
-    skiff(SKIFF, "uninstall", "--yes")
+    skiff(SKIFF, "uninstall", "--yes", "--data-dir", disk)
     x509.openssl("req", "-x509", *x509.NEW_KEY, "-keyout", home / "ca.key", "-out", home / "ca.crt", "-subj", "/CN=ca")
     (home / "join.conf").write_text(kubeconfig("127.0.0.1", home / "ca.crt", token="abcdef.0123456789abcdef"))
     flags = "--data-dir", str(disk), "--kubeconfig", os.path.relpath(home / "join.conf")
@@ -279,11 +298,13 @@ def an_agent_is_installed_with_a_kubeconfig():
 STEPS = [
     it_runs_as_a_service,
     an_upgrade_keeps_pods,
+    a_repeated_upgrade_keeps_the_previous_release,
     failed_upgrades_roll_back,
     interrupted_upgrades_roll_back_at_the_next_start,
     an_upgrade_that_has_started_is_kept_without_its_installer,
     nothing_is_left,
     an_upgrade_keeps_an_agent_an_agent,
+    no_server_is_installed_on_the_data_of_an_agent,
     an_agent_is_installed_with_a_kubeconfig,
 ]
 sys.exit(harness.run_steps("install", STEPS, TestCluster()))
