@@ -88,9 +88,10 @@ Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
 Result<void> check_same_cluster(const SnapshotInfo& info, const RestoreRequest& r) {
   std::error_code ec;
   if (fs::exists(r.data_dir + "/server.json", ec)) {
-    return bad_request(r.data_dir +
-                       " belongs to a high-availability cluster; restore into an empty data "
-                       "directory, then rejoin the other servers");
+    return bad_request(
+        r.data_dir +
+        " belongs to a high-availability cluster; stop all servers, move raft, "
+        "server.json and state.db* out of it, restore, and rejoin the other servers");
   }
   const auto own = membership::read_permanent_id(r.data_dir + "/pki");
   const bool other = own && !info.cluster.empty() && *own != info.cluster;

@@ -416,6 +416,23 @@ def a_snapshot_becomes_three_new_servers():
     check(secret["data"]["password"] == "c3dvcmRmaXNo", "the secret cannot be read")
 
 
+def a_snapshot_is_restored_in_the_old_data_directories():
+    """The same guide: the directories also hold volumes, so only some entries go."""
+    write(a, "later-than-the-snapshot")
+    for s in (a, b, c):
+        s.stop()
+        entries = "raft server.json state.db*" + ("" if s is a else " node.json pki")
+        subprocess.run(f"rm -r {entries}", shell=True, cwd=s.data, check=True)
+    testbed.command("snapshot", "restore", str(testbed.directory / "all.snapshot"))
+    a.start("--cluster-init")
+    token = testbed.command("token", "create").stdout.strip()
+    for s in (b, c):
+        s.start("--server", f"https://{a.ip}:6443", "--token", token)
+    testbed.wait_for_voters()
+    c.kubectl("get", "secret", "before")
+    check("NotFound" in c.kubectl("get", "configmap", "later-than-the-snapshot", ok=False).stderr, "it is not restored")
+
+
 STEPS = [
     a_single_server_converts_to_ha,
     others_join,
@@ -432,5 +449,6 @@ STEPS = [
     cluster_reset_on_the_last_server,
     three_again_and_back_to_one,
     a_snapshot_becomes_three_new_servers,
+    a_snapshot_is_restored_in_the_old_data_directories,
 ]
 raise SystemExit(harness.run_steps("cluster_ha", STEPS, testbed))
