@@ -3,8 +3,8 @@
 The guest's root is an overlay of this machine's files and an ext4 disk, which keeps what the guest
 writes across boots. A power cut kills QEMU, so the guest's page cache is lost.
 
-The first step always runs, and the others depend on that one only. The name `hardened` selects the steps for
-`skiff install --hardened`."""
+The first step runs before any other, and they depend on that one only. The name `hardened` selects the steps for
+`skiff install --hardened`, which need no other."""
 import base64
 import contextlib
 import json
@@ -195,6 +195,7 @@ class Machine:
         self.shell.sendall(f"systemctl {command}\n".encode())
         self.process.wait(600)
         self.shell.close()
+        check("Waiting for process" not in harness.text_of(self.home / "console"), "systemd waited for a process")
 
     def remove(self):
         if self.process:
@@ -323,7 +324,6 @@ def limits_are_set_and_enforced():
 def restart_gracefully(command, **boot):
     with pod_events("preStop\nterm\nstart\n"):
         machine.shut_down(command)
-        check("Waiting for process" not in harness.text_of(machine.home / "console"), "systemd waited for a process")
         machine.boot(**boot)
 
 
@@ -437,7 +437,16 @@ def power_cuts_during_skiff_install_and_the_first_start():
     the_pod_runs()
 
 
-ADD_UPLINK = "ip link add uplink up type dummy; ip addr add 192.0.2.2/24 dev uplink; ip route add default via 192.0.2.1"
+UPLINK_UNIT = """[Unit]
+Before=network-online.target
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=ip link add uplink up type dummy
+ExecStart=ip address add 192.0.2.2/24 dev uplink
+ExecStart=ip route add default via 192.0.2.1
+[Install]
+WantedBy=network-online.target"""
 CONTROL_PLANE = "skiff-control-plane"
 # Each of these succeeds for the single process, which is root.
 ATTEMPTS = {
@@ -461,9 +470,13 @@ ATTEMPTS = {
 
 
 def a_hardened_installation_runs_pods():
+    if machine.process:
+        machine.run(f"dpkg --admindir /tmp/dpkg -r skiff; {binary()} uninstall --yes")
+    else:
+        machine.boot()
     machine.run(
-        f"""dpkg --admindir /tmp/dpkg -r skiff; {binary()} uninstall --yes; rm -rf /var/lib/skiff/test /etc/skiff.yaml
-        rm /etc/skiff.yaml.d/vm.yaml; {ADD_UPLINK}
+        f"""rm -rf /var/lib/skiff/test /etc/skiff.yaml /etc/skiff.yaml.d/vm.yaml
+        echo '{UPLINK_UNIT}' > /etc/systemd/system/uplink.service; systemctl enable --now uplink
         {binary()} install --hardened -- --node-label from=flags --disable helm"""
     )
     machine.run("export KUBECONFIG=; skiff kubectl get nodes -l from=flags -o wide | grep 'box  *Ready.*192.0.2.2'")
@@ -518,14 +531,13 @@ def a_hardened_installation_is_upgraded_and_rolled_back():
 
 
 def a_hardened_control_plane_is_restored():
+    """The snapshot is larger than the 1 MB that systemd allows for a service's credentials."""
     machine.run(
-        f"""skiff snapshot save /tmp/snapshot; skiff kubectl create configmap later
-        systemctl stop {CONTROL_PLANE}
-        systemd-run --wait --pipe -p DynamicUser=yes -p User={CONTROL_PLANE} -p StateDirectory={CONTROL_PLANE} \\
-            -p StateDirectoryMode=0700 -p LoadCredential=snapshot:/tmp/snapshot -u skiff-restore \\
-            skiff snapshot restore /run/credentials/skiff-restore.service/snapshot --data-dir /var/lib/{CONTROL_PLANE}
-        systemctl start {CONTROL_PLANE}"""
+        """head -c 700000 /dev/urandom > /tmp/large; skiff kubectl create configmap large --from-file /tmp/large
+        skiff snapshot save /tmp/saved; test $(stat -c %s /tmp/saved) -gt 1048576; skiff kubectl create configmap later"""
     )
+    guide = (harness.ROOT / "docs/guides/hardened-installation.md").read_text()
+    machine.run(re.search(r"```\n(systemctl stop.*?)```", guide, re.S)[1].replace("SNAPSHOT", "/tmp/saved"))
     machine.until("skiff kubectl exec plain -- true")
     machine.run("skiff kubectl get configmap later 2>&1 | grep NotFound")
 
@@ -575,5 +587,7 @@ def main(names):
     if not set(names) <= set(known):
         return "the steps are:\n  " + "\n  ".join(known)
     machine = Machine()
+    if names == ["hardened"]:
+        return harness.run_steps("systemd", HARDENED_STEPS, machine)
     steps = STEPS[:1] + [step for step in STEPS[1:] if not names or step.__name__ in names]
     return harness.run_steps("systemd", steps + (HARDENED_STEPS if not names or "hardened" in names else []), machine)
