@@ -2,6 +2,8 @@
 // Every skiff node holds the Service's addresses locally, so the endpoint of each family is that
 // same address. A node with upstream's kubelet does not. While there is one, that endpoint is not
 // ready, which only skiff's service proxy disregards, and a second slice lists the servers.
+// Otherwise the same is done with the nodes' DNS pods, if there are any, for CNI plugins that
+// translate Service addresses themselves. See docs/decisions/0078-component-pods.md.
 //
 // If the Service has a selector, it belongs to a user's own DNS server and is left alone.
 #include "controller.hpp"
@@ -15,6 +17,7 @@ namespace {
 
 constexpr const char* kNamespace = "kube-system";
 constexpr const char* kName = "kube-dns";
+constexpr const char* kDnsPodPrefix = "skiff-dns-";
 constexpr const char* kDnsSliceManager = "cluster-dns-controller.skiff";
 
 template <class Port>
@@ -78,6 +81,12 @@ std::vector<std::string> ready_dns_addresses(corev1::Node node) {
   return api::is_ready(node) ? wellknown::cluster_dns_addresses(node) : std::vector<std::string>();
 }
 
+// By name, because the pods of a user's own DNS server can have the same labels.
+bool is_ready_dns_pod(corev1::Pod pod) {
+  return pod.ns() == kNamespace && pod.name() == kDnsPodPrefix + pod.spec().node_name() &&
+         api::is_ready(pod) && !pod.deleting();
+}
+
 class ClusterDnsController final : public LoopController {
  public:
   ClusterDnsController(Context context, std::vector<std::string> addresses)
@@ -85,6 +94,7 @@ class ClusterDnsController final : public LoopController {
         addresses_(std::move(addresses)),
         services_(resource<corev1::Service>()),
         slices_(resource<EndpointSlice>()),
+        pods_(resource<corev1::Pod>()),
         nodes_(resource<corev1::Node>()) {}
 
   std::string_view name() const override { return "cluster-dns"; }
@@ -98,6 +108,9 @@ class ClusterDnsController final : public LoopController {
     };
     services_.add_handler(enqueue);
     slices_.add_handler(enqueue);
+    pods_.add_handler([&queue](const auto& previous, const auto& current) {
+      if (is_ready_dns_pod(*previous) || is_ready_dns_pod(*current)) queue.add({kNamespace, kName});
+    });
     nodes_.add_handler([&queue](const auto& previous, const auto& current) {
       using wellknown::runs_upstream_kubelet;
       if (runs_upstream_kubelet(*previous) != runs_upstream_kubelet(*current) ||
@@ -130,8 +143,14 @@ class ClusterDnsController final : public LoopController {
       Document<EndpointSlice> remote =
           empty_dns_slice(*service, address, name + "-servers", wellknown::kClusterDnsHostPort);
       for (const std::string& server : servers) add_dns_endpoint(remote.edit(), server, true);
+      Document<EndpointSlice> pods = empty_dns_slice(*service, address, name + "-pods", 53);
+      if (servers.empty()) {
+        for (const std::string& ip : dns_pod_addresses(family_of(address)))
+          add_dns_endpoint(pods.edit(), ip, true);
+      }
       Document<EndpointSlice> local = empty_dns_slice(*service, address, name, 53);
-      add_dns_endpoint(local.edit(), address, servers.empty());
+      add_dns_endpoint(local.edit(), address, servers.empty() && pods->endpoints().empty());
+      SKIFF_CO_CHECK(co_await sync_slice(std::move(pods), &outcome));
       SKIFF_CO_CHECK(co_await sync_slice(std::move(remote), &outcome));
       SKIFF_CO_CHECK(co_await sync_slice(std::move(local), &outcome));
     }
@@ -153,6 +172,17 @@ class ClusterDnsController final : public LoopController {
     return servers;
   }
 
+  std::set<std::string> dns_pod_addresses(std::string_view family) const {
+    std::set<std::string> addresses;
+    for (const auto pod : pods_.in_namespace(kNamespace)) {
+      if (!is_ready_dns_pod(*pod)) continue;
+      for (const corev1::PodIP entry : pod->status().pod_ips()) {
+        if (family_of(entry.ip()) == family) addresses.insert(entry.ip());
+      }
+    }
+    return addresses;
+  }
+
   // A slice without endpoints is deleted.
   Task<Result<void>> sync_slice(Document<EndpointSlice> desired, Outcome* outcome) {
     const Ptr<EndpointSlice> present = slices_.get(desired->key());
@@ -172,6 +202,7 @@ class ClusterDnsController final : public LoopController {
   std::vector<std::string> addresses_;
   CachedResource<corev1::Service> services_;
   CachedResource<EndpointSlice> slices_;
+  CachedResource<corev1::Pod> pods_;
   CachedResource<corev1::Node> nodes_;
 };
 

@@ -158,7 +158,7 @@ std::vector<Endpoint> endpoints_of(const ServicePort& port, const SlicePorts& sl
       auto e = endpoint_of(endpoint, port, static_cast<std::uint16_t>(number), topology);
       if (!e) continue;
       // Every skiff node holds the address of cluster DNS. That endpoint is marked as not ready
-      // only to send upstream's nodes to the others.
+      // only so that other service proxies use the remaining ones.
       if (!e->ready && e->target.address == port.cluster_ip && port.ns == "kube-system") {
         e->ready = true;
         return {std::move(*e)};
