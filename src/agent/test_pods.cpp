@@ -120,6 +120,7 @@ api::Value TestPodInfo::to_value() const {
   return api::Value::object({{"id", id},
                              {"addresses", address_list(addresses)},
                              {"cniError", cni_error},
+                             {"hasCNIPlugin", has_cni_plugin},
                              {"dnsServers", address_list(dns_servers)},
                              {"clusterDomain", cluster_domain},
                              {"hostAddresses", address_list(host_addresses)},
@@ -137,6 +138,7 @@ Result<TestPodInfo> TestPodInfo::parse(const api::Value& value) {
   }
   SKIFF_TRY(info.addresses, parse_address_list(value["addresses"]));
   info.cni_error = value["cniError"].as_string();
+  info.has_cni_plugin = value["hasCNIPlugin"].as_bool();
   SKIFF_TRY(info.dns_servers, parse_address_list(value["dnsServers"]));
   info.cluster_domain = value["clusterDomain"].as_string();
   SKIFF_TRY(info.host_addresses, parse_address_list(value["hostAddresses"]));

@@ -60,6 +60,7 @@ void Worker::make_test_pods(std::string image) {
     append_addresses(
         everywhere ? options_.node_ip + "," + options_.second_node_ip : options_.bind_address,
         info.host_addresses);
+    info.has_cni_plugin = !network_ && pod_network() != nullptr;
     info.has_service_proxy = !options_.disabled("proxy");
     info.ca_pem = kubelet_options_.tls.client_ca_pem;
     return info;

@@ -29,6 +29,7 @@ struct TestPodInfo {
   std::vector<netlink::IpAddress> addresses;  // none if the node has no pod network
   // Why a CNI plugin did not attach it. Some accept only pods that are in the API.
   std::string cni_error;
+  bool has_cni_plugin = false;                  // instead of the built-in network
   std::vector<netlink::IpAddress> dns_servers;  // the built-in ones
   std::string cluster_domain;
   std::vector<netlink::IpAddress> host_addresses;  // at which the node's ports are open

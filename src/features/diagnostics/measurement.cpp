@@ -55,6 +55,13 @@ bool is_inconclusive(const Error& error) {
          error.code == Code::method_not_allowed || error.code == Code::too_many_requests;
 }
 
+// A CNI plugin can attach a pod that the API does not know, and then drop all its packets.
+bool is_isolated(const agent::TestPodInfo& pod, std::span<const agent::ProbeResult> results) {
+  return pod.has_cni_plugin && std::ranges::all_of(results, [](const agent::ProbeResult& result) {
+           return result.outcome == agent::ProbeResult::Outcome::failed;
+         });
+}
+
 // Tests nodes against each other.
 class GroupTest {
  public:
@@ -171,6 +178,17 @@ class GroupTest {
                               : Result<std::vector<agent::ProbeResult>>(list.error());
     if (!results) {
       add_error(index, results.error());
+      co_return;
+    }
+    if (TestedNode& node = nodes_[index];
+        pod_id == node.first_pod->id && is_isolated(*node.first_pod, *results)) {
+      found_[index].push_back({Measurement::Outcome::unknown,
+                               "the pod network of node " + node.name +
+                                   " passes no traffic of test pods: it is down, or its CNI plugin "
+                                   "blocks pods that are not in the API, as Cilium does"});
+      // Leaves the node out of the probes between nodes.
+      node.first_pod->addresses.clear();
+      if (node.second_pod) node.second_pod->addresses.clear();
       co_return;
     }
     std::ranges::move(summarize_probes(nodes_[index].name, plan, *results),

@@ -118,10 +118,17 @@ def component(label):
     return pod
 
 
+def ready_dns_endpoints():
+    slices = cluster.json("get", "endpointslices", "-n", "kube-system", "-l", "kubernetes.io/service-name=kube-dns")
+    return [e["addresses"][0] for s in slices["items"] for e in s["endpoints"] if e["conditions"]["ready"]]
+
+
 def only_pod_addresses_pass():
     """The rules are those that a plugin would derive from the usual NetworkPolicies for DNS and the Ingress."""
     dns, proxy = (component(label)["status"]["podIP"] for label in ("k8s-app=kube-dns", "app=skiff-ingress"))
     client, web = (cluster.json("get", "pod", name)["status"]["podIP"] for name in ("client", "web"))
+    # Cilium translates the address of kube-dns itself, and applies policies to the result.
+    wait_for("the DNS pod to be the only ready endpoint", lambda: ready_dns_endpoints() == [dns])
     rules = f"""
     table ip plugin
     delete table ip plugin
@@ -231,6 +238,20 @@ def status_tests_the_plugins_network_if_it_can():
     check(addresses() == leases(), f"{addresses()} {leases()}")
 
 
+def status_is_undecided_if_the_plugin_isolates_test_pods():
+    def status_without(packets):
+        rules = f"table ip plugin {{ chain in {{ type filter hook prerouting priority -300; {packets} drop; }}; }}"
+        subprocess.run(["nft", rules], check=True)
+        output = cluster.skiff_command("status", "--data-dir", str(cluster.data), "--probe-timeout=1s", ok=False).stdout
+        subprocess.run(["nft", "delete", "table", "ip", "plugin"], check=True)
+        check("Nothing needs attention" not in output, output)
+        return output
+
+    output = status_without("ip saddr 10.42.200.0/24")
+    check("passes no traffic of test pods" in output and "cannot reach" not in output, output)
+    wait_for("a partial failure to be a problem", lambda: "cannot reach" in status_without("udp dport 53"), 60)
+
+
 def a_reboot_leaks_no_address():
     before = addresses()
     cluster.kill()
@@ -258,6 +279,7 @@ STEPS = [
     a_restart_calls_no_plugin,
     a_failure_is_reported_and_leaks_no_address,
     status_tests_the_plugins_network_if_it_can,
+    status_is_undecided_if_the_plugin_isolates_test_pods,
     dns_and_the_ingress_use_the_addresses_of_their_pods,
     check_network_explains_policies_for_dns,
     a_reboot_leaks_no_address,
