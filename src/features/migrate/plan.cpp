@@ -219,6 +219,16 @@ Result<void> plan_cluster(const Request& request, const K3sDirectory& k3s, Write
   return {};
 }
 
+std::vector<std::string> find_paths_in_k3s(const Settings& settings, const K3sDirectory& k3s) {
+  const std::string directories[] = {k3s.path(), std::string(kK3sDataDir), "/etc/rancher/k3s"};
+  std::vector<std::string> out;
+  for (const auto& setting : settings.values) {
+    const auto contains = [&](const std::string& d) { return setting.second.starts_with(d + "/"); };
+    if (std::ranges::any_of(directories, contains)) out.push_back(setting.second);
+  }
+  return out;
+}
+
 std::vector<std::string> find_host_problems(const Plan& plan) {
   std::vector<std::string> out;
   std::error_code ec;
@@ -261,6 +271,8 @@ Result<Plan> make_plan(const Request& request, const K3sDirectory& k3s, Writer w
   add_section(plan, "Settings for skiff", plan.settings.to_flags());
   add_section(plan, "Settings of k3s that are not carried over", plan.settings.not_carried);
   add_section(plan, "Before you start skiff", find_host_problems(plan));
+  add_section(plan, "Before you uninstall k3s, move these files and change the settings",
+              find_paths_in_k3s(plan.settings, k3s));
   return plan;
 }
 

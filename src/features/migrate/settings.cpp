@@ -1,7 +1,9 @@
 #include "settings.hpp"
 
 #include <algorithm>
+#include <filesystem>
 
+#include "k3s_directory.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/process/options.hpp"
 
@@ -114,8 +116,14 @@ K3sFlags k3s_flags_of(api::corev1::Node node) {
       const api::Value& next = (*arguments)[i + 1];
       const bool has_value =
           next.is_string() && (name.ends_with("-arg") || !next.as_string().starts_with('-'));
-      add_flag(out, name, has_value ? next.as_string() : "true");
+      std::string value = has_value ? next.as_string() : "true";
       if (has_value) ++i;
+      // k3s splits each "--NAME=VALUE" in two, even if it is the value of --kube-apiserver-arg.
+      const api::Value& rest = (*arguments)[i + 1];
+      if (value.starts_with("--") && rest.is_string() && !rest.as_string().starts_with('-')) {
+        value += "=" + rest.as_string();
+      }
+      add_flag(out, name, value);
     }
   }
   // k3s sets K3S_DATA_DIR itself, to the directory of its unpacked programs.
@@ -140,6 +148,12 @@ std::string last_value(const K3sFlags& flags, const std::string& name) {
   return first == end ? "" : std::prev(end)->second;
 }
 
+std::string data_dir_of(const K3sFlags& flags) {
+  std::string directory = last_value(flags, "data-dir");
+  if (directory.empty()) directory = kK3sDataDir;
+  return std::filesystem::path(directory + "/").lexically_normal();
+}
+
 void Settings::append(const std::string& name, std::string_view element) {
   std::string& list = values[name];
   if (std::ranges::count(split(list, ','), element) != 0) return;
@@ -156,6 +170,12 @@ Settings translate_flags(const K3sFlags& flags) {
   Settings out;
   for (const auto& [name, value] : flags) {
     if (!translate_flag(name, value, out)) out.not_carried.push_back("--" + name + " " + value);
+  }
+  // skiff must not write to k3s' directory. Its default is a file in its own.
+  const auto audit_log = out.values.find("audit-log-path");
+  if (audit_log != out.values.end() && audit_log->second.starts_with(data_dir_of(flags))) {
+    out.not_carried.push_back("--kube-apiserver-arg audit-log-path=" + audit_log->second);
+    out.values.erase(audit_log);
   }
   return out;
 }

@@ -17,6 +17,8 @@ K3sFlags k3s_flags_of(api::corev1::Node node);
 bool runs_k3s_server(api::corev1::Node node);
 // The value that counts if the flag was given several times; "" if it was not given.
 std::string last_value(const K3sFlags& flags, const std::string& name);
+// Ends with a slash.
+std::string data_dir_of(const K3sFlags& flags);
 
 struct Settings {
   std::map<std::string, std::string> values;  // by skiff's flag name; lists are comma-separated

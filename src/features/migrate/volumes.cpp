@@ -3,7 +3,6 @@
 #include <filesystem>
 #include <map>
 
-#include "k3s_directory.hpp"
 #include "settings.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/storage.hpp"
@@ -31,9 +30,7 @@ StorageNodes storage_nodes(const std::vector<Object>& objects) {
   for (const Object& object : objects) {
     if (!object.is<corev1::Node>()) continue;
     const corev1::Node node(object.document);
-    std::string directory = last_value(k3s_flags_of(node), "data-dir");
-    if (directory.empty()) directory = kK3sDataDir;
-    const auto storage = std::filesystem::path(directory + "/storage").lexically_normal();
+    const std::string storage = data_dir_of(k3s_flags_of(node)) + "storage";
     out[node.labels()[kHostnameLabel]] = {node.name(), storage};
   }
   return out;

@@ -205,6 +205,17 @@ def a_cluster_of_1_37_keeps_its_version_and_its_objects_in_beta_versions():
         server.remove()
 
 
+def the_files_of_a_hardened_k3s_are_reported_and_not_written():
+    """k3s' hardening guide puts them into its data directory."""
+    shutil.copytree(k3s / "server/db", work / "hardened")
+    state, server = work / "hardened/state.db", "/var/lib/rancher/k3s/server"
+    flags = f"audit-log-path={server}/logs/audit.log", f"audit-policy-file={server}/audit.yaml", "--oidc-client-id app"
+    k3s_data.insert_node(state, "cis", 2, " --kube-apiserver-arg ".join(["server", *flags]), "v1.34.1+k3s1")
+    report = migrate("--dry-run", "--datastore", state, "--node-name", "cis").stdout
+    check("--audit-log-path" not in report and "--oidc-client-id=app" in report, report)
+    check(f"{server}/audit.yaml" in report.partition("Before you uninstall k3s")[2], report)
+
+
 def a_later_version_is_refused():
     shutil.copytree(k3s / "server/db", work / "later")
     k3s_data.insert_node(work / "later/state.db", "later", 2, "agent", "v1.99.0+k3s1")
@@ -433,6 +444,7 @@ try:
         every_object_from_kine_is_the_same,
         every_object_from_an_etcd_snapshot_is_the_same,
         a_cluster_of_1_37_keeps_its_version_and_its_objects_in_beta_versions,
+        the_files_of_a_hardened_k3s_are_reported_and_not_written,
         a_later_version_is_refused,
         a_database_that_k3s_no_longer_writes_is_refused,
         free_space_is_checked_first,
