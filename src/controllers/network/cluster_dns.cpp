@@ -174,7 +174,7 @@ class ClusterDnsController final : public LoopController {
 
   std::set<std::string> dns_pod_addresses(std::string_view family) const {
     std::set<std::string> addresses;
-    for (const auto pod : pods_.in_namespace(kNamespace)) {
+    for (const auto& pod : pods_.in_namespace(kNamespace)) {
       if (!is_ready_dns_pod(*pod)) continue;
       for (const corev1::PodIP entry : pod->status().pod_ips()) {
         if (family_of(entry.ip()) == family) addresses.insert(entry.ip());
