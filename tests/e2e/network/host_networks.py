@@ -11,7 +11,7 @@ import debian
 import harness
 from harness import check, wait_for
 from image_lab import Testbeds
-from node_network import DUAL_STACK, EXTERNAL, IMAGE, NODE, Node, exchange, policy, sh
+from node_network import DUAL_STACK, EXTERNAL, IMAGE, NODE, Node, exchange, policy, service, sh
 
 harness.fetch_kubectl()
 harness.enter_namespace()
@@ -130,6 +130,24 @@ def a_link_local_nameserver():
     wait_for("an outside name", resolves_outside_names)
 
 
+def the_first_nameserver_is_silent():
+    node.external.sh("ip addr del fe80::53/64 dev eth0")
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as silent:
+        silent.bind((NODE, 53))
+        RESOLV_CONF.write_text(f"nameserver {NODE}\nnameserver {EXTERNAL}\n")
+        wait_for("an outside name", resolves_outside_names)
+
+
+def load_balancers_on_port_53():
+    ports = {name: {"port": 53, "protocol": name.upper()} for name in ("tcp", "udp")}
+    node.apply(*(service(name, "open", [port], type="LoadBalancer") for name, port in ports.items()))
+    wait_for("TCP", lambda: node.external.get(NODE, 53) == "open")
+    with node.external.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
+        wait_for("UDP", lambda: exchange(client, (NODE, 53)) == b"open")
+    wait_for("cluster DNS", lambda: cluster_dns_works(node.pods["open"]))
+    node.kubectl("delete", "services", *ports)
+
+
 def pods_get_only_nameservers_that_they_can_reach():
     for name, servers, host_network, expected in (
         ("stub", "127.0.0.1 fe80::53%uplink", False, "10.43.0.10 fd00:43::a"),
@@ -209,6 +227,8 @@ sys.exit(
             cluster_dns_works_beside_dnsmasq,
             an_empty_resolv_conf_means_the_host_itself,
             a_link_local_nameserver,
+            the_first_nameserver_is_silent,
+            load_balancers_on_port_53,
             pods_get_only_nameservers_that_they_can_reach,
             links_still_accept_router_advertisements,
             dnsmasq_starts_after_skiff,
