@@ -179,14 +179,22 @@ def an_agent_beside_a_server_with_a_public_address():
     router = router_between(a, b, "172.31.1.", "172.31.2.")
     router.nft(
         """table ip cloud {
-          chain in { type nat hook prerouting priority dstnat; ip daddr 203.0.113.5 dnat to 172.31.1.2; }
+          chain in { type nat hook prerouting priority dstnat; }
           chain out { type nat hook postrouting priority srcnat; ct status dnat masquerade; }
           chain through { type filter hook forward priority filter; udp dport 8472 drop; }
         }"""
     )
     a.run("--node-external-ip", "203.0.113.5")
     b.run(joins="172.31.1.2")
-    wait_for("the warning", lambda: "b cannot reach pods on other nodes" in status(a, "--probe-timeout", "1s"), 60, 1)
+
+    def warns():
+        return "b cannot reach pods on other nodes" in status(a, "--probe-timeout", "1s")
+
+    wait_for("the warning", warns, 60, 1)
+    router.nft("add rule ip cloud in ip daddr 203.0.113.5 dnat to 172.31.1.2")
+    wait_for("a connection through NAT", lambda: "203.0.113.5" in b.host.sh("ss -tn state established"), 60)
+    for _ in range(2):
+        check("behind NAT" not in status(a, "--probe-timeout", "1s"), "the agent's pod traffic is not tested")
 
 
 def ipv6_only():
