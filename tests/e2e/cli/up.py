@@ -72,8 +72,8 @@ def nodes_report_their_own_usage(who=local_cluster):
         return stats["cpu"]["usageCoreNanoSeconds"] / 1e9, stats["memory"]["workingSetBytes"] >> 20
 
     archive = who.home / "load.tar"
-    # Holds 100 MB, after a child process has used one second of CPU time.
-    script = "sh -c 'ulimit -t 1; while :; do :; done'; busybox dd if=/dev/zero bs=100M count=1 | (busybox head -c 1 > /dev/null; echo loaded; sleep 1000)"
+    # Holds 100 MB, after a child process has used over a second of CPU time. The limit is inexact under load.
+    script = "sh -c 'ulimit -t 2; while :; do :; done'; busybox dd if=/dev/zero bs=100M count=1 | (busybox head -c 1 > /dev/null; echo loaded; sleep 1000)"
     harness.docker_archive(archive, "load:1", ["sh", "-c", script])
     archive.chmod(0o644)
     who.up("image", "import", archive)
