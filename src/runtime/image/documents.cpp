@@ -146,6 +146,11 @@ const Descriptor* choose_platform(const std::vector<Descriptor>& manifests,
   const auto variant_rank = [baseline](const Descriptor& d) {
     return d.variant.empty() || d.variant == baseline ? std::string_view() : d.variant;
   };
+  // An arm64 CPU runs every 32-bit variant, so the newest is best. None means v7.
+  const auto is_better = [&](const Descriptor& a, const Descriptor& b) {
+    if (architecture != "arm") return variant_rank(a) < variant_rank(b);
+    return (a.variant.empty() ? "v7" : a.variant) > (b.variant.empty() ? "v7" : b.variant);
+  };
   const Descriptor* without_platform = nullptr;
   const Descriptor* best = nullptr;
   for (const auto& d : manifests) {
@@ -153,7 +158,7 @@ const Descriptor* choose_platform(const std::vector<Descriptor>& manifests,
     if (d.os.empty() && d.architecture.empty() && without_platform == nullptr)
       without_platform = &d;
     if (d.os != "linux" || d.architecture != architecture) continue;
-    if (best == nullptr || variant_rank(d) < variant_rank(*best)) best = &d;
+    if (best == nullptr || is_better(d, *best)) best = &d;
   }
   if (best != nullptr) return best;
   // Like containerd, fall back to the 32-bit architecture that these CPUs also run.

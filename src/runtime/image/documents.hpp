@@ -38,7 +38,7 @@ struct ManifestDocument {
 Result<ManifestDocument> parse_manifest(std::string_view json);
 
 // Returns the linux entry for this architecture or its 32-bit predecessor, or null. Prefers the
-// variant with the lowest CPU requirements, since not every machine supports amd64 v3.
+// 64-bit variant with the lowest CPU requirements, since not every machine supports amd64 v3.
 const Descriptor* choose_platform(const std::vector<Descriptor>& manifests,
                                   std::string_view architecture);
 // GOARCH of this machine.

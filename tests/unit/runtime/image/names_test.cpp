@@ -268,6 +268,11 @@ TEST_CASE("platform selection for multi-platform images") {
   CHECK(choose_platform(all, "arm64")->digest == "usual");
   CHECK(choose_platform({all[0]}, "amd64")->digest == "v3");  // there is no lower variant
   CHECK(choose_platform(all, "riscv64") == nullptr);
+  for (const char* newest : {"v7", ""}) {
+    const std::vector<Descriptor> arm{platform("5", "arm", "v5"), platform("7", "arm", newest),
+                                      platform("6", "arm", "v6")};
+    CHECK(choose_platform(arm, "arm64")->digest == "7");
+  }
 }
 
 }  // namespace names_test
