@@ -195,7 +195,9 @@ Finding check_forwarding() {
 
 Finding check_kernel_version() {
   const Result<void> usable = check_kernel();
-  if (!usable) return {"kernel", false, usable.error().message, "pods cannot run"};
+  if (!usable)
+    return {"kernel", false, usable.error().message,
+            "pods run only in a CRI runtime, and without subPath"};
   std::string detail = "Linux 5.10 or later";
   if (!supports_idmapped_mounts()) detail += "; hostUsers: false needs 6.3";
   if (!supports_recursive_read_only()) detail += "; recursiveReadOnly needs 5.12";

@@ -32,9 +32,13 @@ bool has_system_call(long number) {
 }  // namespace
 
 Result<void> check_kernel() {
+  const auto refusal = [](const std::string& cause_and_remedy) {
+    return Error{Code::unavailable, "the built-in runtime requires Linux 5.10 or later, but " +
+                                        cause_and_remedy +
+                                        ", or use containerd with --container-runtime-endpoint"};
+  };
   if (!release_is_at_least(5, 10)) {
-    return Error{Code::unavailable, "running pods requires Linux 5.10 or later, but this is " +
-                                        kernel_release() + "; upgrade the kernel"};
+    return refusal("this is " + kernel_release() + "; upgrade the kernel");
   }
   constexpr std::pair<long, const char*> kRequired[] = {
       {SYS_clone3, "clone3"},         {SYS_close_range, "close_range"},
@@ -42,9 +46,8 @@ Result<void> check_kernel() {
       {SYS_openat2, "openat2"},       {SYS_pidfd_open, "pidfd_open"}};
   for (const auto& [number, name] : kRequired) {
     if (has_system_call(number)) continue;
-    return Error{Code::unavailable,
-                 std::string("running pods requires Linux 5.10 or later, but its system call ") +
-                     name + " is missing; upgrade the kernel, or remove skiff's seccomp filter"};
+    return refusal(std::string("its system call ") + name +
+                   " is missing; upgrade the kernel, remove skiff's seccomp filter");
   }
   return {};
 }

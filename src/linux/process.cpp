@@ -87,9 +87,7 @@ constexpr const char* kEmbeddedProgramName = "skiff";
   if (program_mount >= 0) program_mount = ::fcntl(program_mount, F_DUPFD, 10);
   for (int i = 0; i < 3; ++i) ::dup2(moved[i], i);
   if (program_mount >= 0) program_mount = ::dup3(program_mount, 3, O_CLOEXEC);
-  if (::close_range(program_mount >= 0 ? 4 : 3, ~0U, 0) != 0) {
-    fail_in_child("failed to close inherited descriptors\n");
-  }
+  ::closefrom(program_mount >= 0 ? 4 : 3);  // reads /proc before Linux 5.9, and aborts on failure
   sigset_t none;
   sigemptyset(&none);
   ::sigprocmask(SIG_SETMASK, &none, nullptr);

@@ -117,6 +117,9 @@ class RealSystem final : public System {
     constexpr int kMaxAttempts = 10'000;
     for (int attempt = 1;; ++attempt) {
       const int fd = checked(::syscall(SYS_openat2, at, path, &how, sizeof how));
+      // With a CRI runtime, a node may run on a kernel before Linux 5.6.
+      if (fd == -ENOSYS && resolve == 0)
+        return checked(::openat(at, path, flags | O_CLOEXEC, mode));
       if ((fd != -EAGAIN && fd != -EINTR) || attempt == kMaxAttempts) return fd;
     }
   }

@@ -489,7 +489,9 @@ Result<Installation> plan_installation(std::vector<std::string> flags, Mode mode
                                      (has_control_plane_data() ? "--hardened" : "--agent") +
                                      ", or run skiff uninstall first"};
   }
-  if (!out.options.disabled("kubelet")) SKIFF_CHECK(sys::check_kernel());
+  if (!out.options.disabled("kubelet") && out.options.container_runtime_socket.empty()) {
+    SKIFF_CHECK(sys::check_kernel());
+  }
   if (!agent) SKIFF_CHECK(agent::check_cidrs_of_new_cluster(out.options));
   return out;
 }

@@ -13,6 +13,7 @@ from cri_node import SOCKET, CriHost, CriNode
 from harness import busybox_pod, check, text_of, wait_for
 from image_lab import process_with
 from node_network import sh
+from seccomp_filter import hide_calls_after_linux_5_4
 
 harness.fetch_kubectl()
 harness.enter_namespace()
@@ -259,6 +260,17 @@ def a_power_cut():
     wait_for("the pods", lambda: restarted("web", count) and reaches_web("client"), 120)
 
 
+def the_system_calls_of_linux_5_4_suffice():
+    """skiff recommends a CRI runtime for such a kernel. The remaining steps run with these calls too."""
+    node.stop()
+    node.before_exec = hide_calls_after_linux_5_4
+    node.start()
+    node.kubectl("create", "ingress", "web", "--rule=/*=web:80")
+    request = ["curl", "-sm", "5", "http://127.0.0.1/"]
+    wait_for("the Ingress", lambda: b"hello" in subprocess.run(request, capture_output=True).stdout)
+    node.expect("ran", IMAGE, "echo ran")
+
+
 def the_runtimes_disk_fills_up():
     """The pod with the largest writable layer is evicted, although another has more on the node's own disk."""
     name = node.json("get", "nodes")["items"][0]["metadata"]["name"]
@@ -292,5 +304,5 @@ def uninstall():
 
 STEPS = [start, services_dns_and_policies, streams, container_settings, probes_and_log_rotation, stats_and_resize]
 STEPS += [images, status_and_check, restarts, a_killed_sandbox_is_replaced, a_power_cut]
-STEPS += [the_runtimes_disk_fills_up, uninstall]
+STEPS += [the_system_calls_of_linux_5_4_suffice, the_runtimes_disk_fills_up, uninstall]
 sys.exit(harness.run_steps("cri_runtime", STEPS, node))

@@ -6,7 +6,6 @@ import ctypes
 import errno
 import json
 import os
-import struct
 import subprocess
 
 import container_differences
@@ -14,21 +13,14 @@ import debian
 import harness
 from harness import check
 from image_lab import ImageLab, RootlessLab, Testbeds, entry, layer
+from seccomp_filter import ALLOW, FAIL, IF_AT_LEAST, IF_BITS, IF_EQUAL, LOAD, RETURN, load_filter
 
 harness.fetch_kubectl()
 harness.enter_namespace()
 node, rootless = ImageLab(), RootlessLab()
 IMAGE = "busybox:1"
 FSCONFIG, CLOSE_RANGE, OPENAT2, FIRST_OF_5_11 = 431, 436, 437, 441
-LOAD, IF_EQUAL, IF_AT_LEAST, IF_BITS, RETURN = 0x20, 0x15, 0x35, 0x45, 0x06
-ALLOW, FAIL = 0x7FFF0000, 0x50000
 VOLUME = node.data / "host"
-
-
-def load_filter(*instructions):
-    program = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *one) for one in instructions))
-    description = struct.pack("HP", len(instructions), ctypes.addressof(program))
-    check(ctypes.CDLL(None).prctl(22, 2, description) == 0, "PR_SET_SECCOMP")
 
 
 def start():
@@ -135,16 +127,23 @@ def older_kernels():
     debian.mount_over_host()
     isolated = ["unshare", "-m", "sh", "-c", 'mount -t tmpfs tmpfs /run && mkdir /run/openrc && exec "$0" "$@"']
     data = ["--data-dir", str(node.data / "refused")]
+
+    def refusal(kernel, *command):
+        done = subprocess.run(
+            [*isolated, node.skiff, *command, *data], preexec_fn=kernel, capture_output=True, text=True, timeout=120
+        )
+        check(done.returncode > 0, f"{kernel.__name__}: {done}")
+        return done.stdout + done.stderr
+
+    cri = "--container-runtime-endpoint"
     for kernel in linux_2_6, without_openat2:
-        for command in ["server", *data], ["install", "--", *data], ["check", *data]:
-            done = subprocess.run(
-                [*isolated, node.skiff, *command], preexec_fn=kernel, capture_output=True, text=True, timeout=120
-            )
-            output = done.stdout + done.stderr
-            check(
-                done.returncode > 0 and "requires Linux 5.10" in output,
-                f"{kernel.__name__}: {command}: {output[-500:]}",
-            )
+        for command in ["server"], ["install", "--"], ["check"]:
+            output = refusal(kernel, *command)
+            check("requires Linux 5.10" in output and cri in output, f"{kernel.__name__}: {command}: {output[-500:]}")
+    # With a CRI runtime, the installation gets as far as the next check.
+    subprocess.run("ip link add lan up type bridge && ip addr add 10.99.0.2/24 dev lan", shell=True, check=True)
+    output = refusal(linux_2_6, "install", "--", cri, "unix:///run/absent.sock", "--cluster-cidr", "10.99.0.0/16")
+    check("10.99.0." in output, output)
 
 
 STEPS = [start, same_views, volumes, propagation, protected_host_files, many_layers, newer_features_are_refused]
