@@ -1,199 +1,220 @@
 #!/usr/bin/env python3
-"""Black-box node benchmarks: exec, pod startup, agent memory, logs and port-forward."""
-import base64
+"""Runs the same pods on a single-node cluster of skiff and then of upstream Kubernetes, and prints a Markdown table.
+SKIFF selects the skiff binary (default: build/skiff). Memory is the PSS of all processes except the workload's; CPU time
+includes them. Writes are those that reach the block device of an ext4 file system that only the node uses."""
+import argparse
+import http.client
 import json
 import os
 import pathlib
 import re
-import socket
+import shutil
+import ssl
+import statistics
 import subprocess
 import sys
+import tempfile
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e" / "lib"))
+sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e/lib", "soak")]
+import container_view  # noqa: E402
 import harness  # noqa: E402
-from harness import wait_for  # noqa: E402
+import workloads  # noqa: E402
+from container_view import NODE, PODS  # noqa: E402
+from harness import check, text_of, wait_for  # noqa: E402
+from isolated_node import answers, run_isolated, set_up_namespaces, spawn, start_upstream  # noqa: E402
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-from multinode import TestCluster  # noqa: E402
-
-PODS = "/api/v1/namespaces/default/pods"
-SIZE = 300  # MB of logs, and through port-forward
-KUBELET = "{kind: KubeletConfiguration, containerLogMaxSize: 1Gi, maxPods: 250}"
-testbed = TestCluster(agents="b")
-a, b = testbed.servers["a"], testbed.servers["b"]
+SKIFF = pathlib.Path(os.environ.get("SKIFF", harness.ROOT / "build/skiff")).resolve()
+INSTALL = "micromamba create -y -p DIR -c conda-forge kubernetes-server kubernetes-node etcd"
+BROKEN = "crash-loop missing-image missing-config-map never-ready never-live unschedulable".split()
+results = {}
 
 
-def print_result(what, value, unit, goal):
-    print(f"{what:<44} {value:8.1f} {unit:<5} (goal {goal})", flush=True)
+def report(row, value):
+    results[row] = value
+    print(f"{os.environ['SIDE']}: {row}: {value:.2f}", file=sys.stderr)
 
 
-def pod(name, script, **more):
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"name": name, "labels": {"bench": "yes"}},
-        "spec": {
-            "nodeName": "a",
-            "terminationGracePeriodSeconds": 0,
-            "containers": [{"name": "box", "image": "local/busybox:1", "command": ["sh", "-c", script]}],
-            **more,
-        },
-    }
+def api(method, path, body=None):
+    status, text = container_view.request(method, path, body)
+    check(status < 300, f"{method} {path}: {text}")
+    return json.loads(text)
 
 
 def create(document):
-    status, _, body = a.request("POST", PODS, document)
-    harness.check(status == 201, body)
+    api("POST", workloads.PATHS[document["kind"]].format("default"), document)
 
 
 def is_ready(one):
     return any(c["type"] == "Ready" and c["status"] == "True" for c in one["status"].get("conditions", []))
 
 
-def ready_count(selector="bench=yes"):
-    return sum(map(is_ready, json.loads(a.get(f"{PODS}?labelSelector={selector}")[1])["items"]))
+def processes():
+    """Returns the directory, the name and the later fields of `stat` of every other process in this PID namespace."""
+    found = [(path, text_of(path / "stat")) for path in pathlib.Path("/proc").glob("[0-9]*") if path.name != "1"]
+    return [(path, re.split(r" \(|\) ", stat)[1], stat.rpartition(")")[2].split()) for path, stat in found if stat]
 
 
-def median(values):
-    return sorted(values)[len(values) // 2]
+def cpu_seconds():
+    """A process that has exited counts in its parent's total, or remains a zombie of this one."""
+    return sum(int(ticks) for _, _, stat in processes() for ticks in stat[11:15]) / os.sysconf("SC_CLK_TCK")
 
 
-def start():
-    (testbed.directory / "kubelet.yaml").write_text(KUBELET)
-    a.start("--kubelet-config", str(testbed.directory / "kubelet.yaml"))
-    token = testbed.command("token", "create", "--agent").stdout.strip()
-    b.begin("--server", f"https://{a.ip}:6443", "--token", token)
-    wait_for("two nodes", lambda: a.kubectl("get", "nodes", "--no-headers").stdout.count(" Ready ") == 2, 40)
-    archive = testbed.directory / "busybox.tar"
-    harness.docker_archive(archive, "local/busybox:1", ["sh"])
-    testbed.command("image", "import", str(archive))
-    create(pod("box", "cd /tmp; httpd -p 8000 -h /tmp; sleep 100000"))
-    wait_for("a pod", lambda: ready_count() == 1)
+def memory_mb():
+    usage = "".join(text_of(path / "smaps_rollup") for path, name, _ in processes() if name != "httpd")
+    return sum(map(int, re.findall(r"^Pss: +(\d+)", usage, re.M))) / 1024
 
 
-def exec_once():
-    """From an open connection to the end of a command that does nothing."""
-    sock = testbed.tls().wrap_socket(socket.create_connection((a.ip, 6443)), server_hostname=a.ip)
+def written_mb():
+    subprocess.run(["sync", "--file-system", "."], check=True)
+    device = os.stat(".").st_dev
+    return int(text_of(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").split()[6]) * 512 / 1e6
+
+
+def observe(state, delay=15, seconds=30):
+    time.sleep(delay)
+    written, cpu = written_mb(), cpu_seconds()
+    time.sleep(seconds)
+    report(f"{state}: CPU, % of a core", (cpu_seconds() - cpu) * 100 / seconds)
+    report(f"{state}: memory, MB", memory_mb())
+    report(f"{state}: writes, MB/h", (written_mb() - written) * 3600 / seconds)
+
+
+def start(scratch):
+    disk = scratch / "disk"
+    disk.mkdir()
+    options = "lazy_itable_init=0,lazy_journal_init=0"  # which would write in the background
+    subprocess.run(["mkfs.ext4", "-q", "-E", options, scratch / "ext4", "2G"], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(["mount", "-o", "loop", scratch / "ext4", disk], check=True)
+    set_up_namespaces(disk)
+    container_view.write_images(disk)
+    harness.docker_archive("busybox.tar", workloads.IMAGE, ["sh"])
     began = time.monotonic()
-    sock.sendall(
-        (
-            f"GET {PODS}/box/exec?stdout=1&stderr=1&command=true HTTP/1.1\r\nHost: {a.ip}\r\nConnection: Upgrade\r\n"
-            f"Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: v5.channel.k8s.io\r\n"
-            f"Sec-WebSocket-Key: {base64.b64encode(os.urandom(16)).decode()}\r\n\r\n"
-        ).encode()
-    )
-    output = b""
-    while b"Success" not in output:
-        piece = sock.recv(4096)
-        harness.check(piece, f"exec ended with {output!r}")
-        output += piece
-    sock.close()
-    return (time.monotonic() - began) * 1000
-
-
-def bound_to_ready(name):
-    """As a watcher sees it."""
-    connection = a.connect(30)
-    connection.request("GET", f"{PODS}?watch=1&fieldSelector=metadata.name%3D{name}")
-    events = connection.getresponse()
-    create(pod(name, "sleep 100000"))
-    bound = None
-    while True:
-        one = json.loads(events.readline())["object"]
-        if bound is None and one["spec"].get("nodeName"):
-            bound = time.monotonic()
-        if is_ready(one):
-            connection.close()
-            return (time.monotonic() - bound) * 1000
-
-
-def a_hundred_pods():
-    began = time.monotonic()
-    for i in range(100):
-        create(pod(f"many-{i}", "sleep 100000"))
-    wait_for("100 pods", lambda: ready_count() >= 100 + 1, 60, 0.05)
-    took = time.monotonic() - began
-    a.kubectl("delete", "pods", "-l", "bench=yes", "--field-selector=metadata.name!=box", "--timeout=50s")
-    return took
-
-
-def speed(*args):
-    """MB/s that curl sees."""
-    done = subprocess.run(
-        ["curl", "-sS", "-o", "/dev/null", "-w", "%{speed_download} %{size_download}", *args],
-        capture_output=True,
-        text=True,
-    )
-    rate, size = map(float, done.stdout.split())
-    harness.check(size >= SIZE * 1e6, f"only {size:.0f} bytes came: {done.stderr}")
-    return rate / 1e6
-
-
-def logs():
-    lines = "busybox yes 'a line of a log, as long as many are, with some words in it' | busybox head -c 3000000 > /tmp/lines"
-    create(
-        pod(
-            "talks",
-            f"{lines}; i=0; while [ $i -lt {SIZE // 3 + 1} ]; do cat /tmp/lines; i=$((i+1)); done; echo; echo over;"
-            " sleep 100000",
+    if os.environ["SIDE"] == "skiff":
+        # A copy shares no memory with other processes of this machine.
+        spawn(shutil.copy(SKIFF, scratch), "server", "--node-name", NODE, "--token-auth-file=tokens", "--data-dir=data")
+        wait_for("skiff", lambda: answers("/readyz"), pause=0.01)
+        subprocess.run([SKIFF, "image", "import", "busybox.tar", "--data-dir=data"], check=True, capture_output=True)
+    else:
+        start_upstream(disk, ["busybox.tar"], kubeAPIQPS=1000, kubeAPIBurst=1000)
+        flags = "--kubeconfig=kubeconfig --leader-elect=false --kube-api-qps=1000 --kube-api-burst=1000".split()
+        spawn("kube-scheduler", *flags)
+        flags += ["--root-ca-file=certificates/apiserver.crt", f"--flex-volume-plugin-dir={disk}/plugins"]
+        spawn("kube-controller-manager", *flags)
+        # Connection tracking is sized for the whole machine.
+        spawn(
+            "kube-proxy", flags[0], "--proxy-mode=nftables", "--conntrack-max-per-core=0", "--hostname-override", NODE
         )
-    )
-    pod_logs = f"{PODS}/talks/log"
-    wait_for("its log", lambda: "over" in a.get(pod_logs + "?tailLines=1")[1], 60, 0.05)
-    pki = a.data / "pki"
-    login = ["--cacert", str(pki / "ca.crt"), "--cert", str(pki / "admin.crt"), "--key", str(pki / "admin.key")]
-    return speed(*login, f"https://{a.ip}:6443{pod_logs}")
+
+    def takes_pods():
+        node = api("GET", "/api/v1/nodes")["items"][0]
+        account = "/api/v1/namespaces/default/serviceaccounts/default"
+        return is_ready(node) and not node["spec"].get("taints") and answers(account)
+
+    wait_for("the node", takes_pods, 180, 0.05)
+    report("From an empty directory to a node that takes pods, s", time.monotonic() - began)
 
 
-def forwarded():
-    a.kubectl("exec", "box", "--", "sh", "-c", f"busybox head -c {SIZE}000000 /dev/zero > /tmp/big")
-    address = json.loads(a.get(PODS + "/box")[1])["status"]["podIP"]
-    inside = ["ip", "netns", "exec", a.space]
-    forward = subprocess.Popen(
-        [
-            *inside,
-            str(harness.tools_dir() / "kubectl"),
-            "--kubeconfig",
-            str(a.data / "kubeconfig"),
-            "port-forward",
-            "box",
-            ":8000",
-        ],
-        stdout=subprocess.PIPE,
-        text=True,
-    )
+def deploy(name, count, **probes):
+    """Returns the seconds until a watch shows that the pods of a new Deployment are Ready."""
+    container = workloads.container(command="httpd -f -p 8080 -h /www".split(), **probes)
+    spec = {"terminationGracePeriodSeconds": 0, "containers": [container]}
+    watch = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=300, context=ssl._create_unverified_context())
+    path = f"{PODS}?watch=1&resourceVersion=0&labelSelector=app={name}"
+    watch.request("GET", path, headers={"Authorization": "Bearer admin"})
+    events, ready, began = watch.getresponse(), set(), time.monotonic()
+    create(workloads.controller("Deployment", name, spec, replicas=count))
+    while len(ready) < count:
+        if is_ready(pod := json.loads(events.readline())["object"]):
+            ready.add(pod["metadata"]["name"])
+    watch.close()
+    return time.monotonic() - began
+
+
+def delete_all():
+    def gone():
+        running = any(name == "httpd" and stat[0] != "Z" for _, name, stat in processes())
+        return not running and not api("GET", PODS + "?limit=1")["items"]
+
+    began = time.monotonic()
+    api("DELETE", workloads.PATHS["Deployment"].format("default"))
+    wait_for("the end of the pods", gone, 300, 0.1)
+    return time.monotonic() - began
+
+
+def idle():
+    observe("Idle")
+
+
+def one():
+    report("One pod Ready, median of 9, ms", statistics.median(deploy(f"one-{i}", 1) for i in range(9)) * 1000)
+    delete_all()
+
+
+def many():
+    report(f"{args.pods} pods Ready, s", deploy("many", args.pods))
+    observe(f"{args.pods} pods")
+    report(f"{args.pods} pods deleted, s", delete_all())
+
+
+def probes():
+    liveness = {"exec": {"command": ["true"]}, "timeoutSeconds": 10}
+    deploy("probes", args.pods, readinessProbe={"httpGet": {"port": 8080}}, livenessProbe=liveness)
+    observe(f"{args.pods} pods with an HTTP and an exec probe")
+    delete_all()
+
+
+def broken():
+    for name in BROKEN:
+        create(*workloads.BROKEN[name](name))
+    (cron_job,) = workloads.cron_job("cron")
+    cron_job["spec"]["schedule"] = "* * * * *"
+    create(cron_job)
+    # Back-offs reach their maximum after five minutes.
+    observe("Six broken pods and a CronJob", 330, 600)
+
+
+ROWS = {row.__name__: row for row in (idle, one, many, probes, broken)}
+
+
+def measure():
     try:
-        port = re.search(r"127.0.0.1:(\d+)", forward.stdout.readline())[1]
-        rates = []
-        for url in (f"http://{address}:8000/big", f"http://127.0.0.1:{port}/big"):
-            done = subprocess.run(
-                [*inside, "curl", "-sS", "-o", "/dev/null", "-w", "%{speed_download}", url],
-                capture_output=True,
-                text=True,
-            )
-            rates.append(float(done.stdout) / 1e6)
-        return rates
-    finally:
-        forward.terminate()
-        forward.wait()
+        start(pathlib.Path(os.environ["SCRATCH"]))
+        for name, row in ROWS.items():
+            if name in args.rows:
+                row()
+    except harness.Failure:
+        subprocess.run("tail -n 5 *.log", shell=True)
+        raise
+    pathlib.Path(os.environ["RESULTS"]).write_text(json.dumps(results))
 
 
-def main():
-    start()
-    print_result("exec round trip", median([exec_once() for _ in range(30)]), "ms", 30)
-    print_result("bound to Ready, cached image", median([bound_to_ready(f"one-{i}") for i in range(15)]), "ms", 100)
-    print_result("100 pods Ready", a_hundred_pods(), "s", 5)
-    print_result("logs through the API server", logs(), "MB/s", 500)
-    direct, through = forwarded()
-    print_result(f"port-forward, of {direct:.0f} MB/s without it", through, "MB/s", f"{direct / 2:.0f}")
-    time.sleep(20)
-    agent = int(re.search(r"VmRSS:\s+(\d+)", pathlib.Path(f"/proc/{b.process.pid}/status").read_text())[1]) / 1024
-    print_result("an idle agent", agent, "MB", 15)
+def run(side):
+    with tempfile.NamedTemporaryFile() as file:
+        if status := run_isolated(SIDE=side, RESULTS=file.name):
+            sys.exit(status)
+        return json.load(file)
 
 
-try:
-    main()
-finally:
-    testbed.remove()
+parser = argparse.ArgumentParser(prog="./dev bench node", description=__doc__)
+parser.add_argument(
+    "rows", nargs="*", default=list(ROWS)[:-1], help=f"{', '.join(ROWS)} (default: all but the last, of 16 minutes)"
+)
+parser.add_argument("--upstream", default=os.environ.get("SKIFF_UPSTREAM"), help=f"DIR/bin after `{INSTALL}`")
+parser.add_argument("--skiff-only", action="store_true", help="do not run upstream")
+parser.add_argument("--pods", type=int, default=100, help="the number of pods, at most 110 (default 100)")
+args = parser.parse_args()
+if not set(args.rows) <= set(ROWS):
+    parser.error(f"the rows are {', '.join(ROWS)}")
+if not args.skiff_only:
+    if not shutil.which("kubelet", path=args.upstream or ""):
+        parser.error(f"run `{INSTALL}` and pass --upstream DIR/bin, or pass --skiff-only")
+    os.environ["PATH"] = f"{os.path.abspath(args.upstream)}:{os.environ['PATH']}"
+if os.getpid() == 1:
+    sys.exit(measure())
+ours = run("skiff")
+if not args.skiff_only:
+    theirs = run("upstream")
+    print("| | skiff | Upstream | Ratio |\n| --- | --- | --- | --- |")
+    for row, value in ours.items():
+        print(f"| {row} | {value:,.2f} | {theirs[row]:,.2f} | {f'{theirs[row] / value:.1f}x' if value else ''} |")
