@@ -262,6 +262,8 @@ Task<TimePoint> PodWorker::act(Actions actions) {
     // A container with a new image starts in the next sync. The pod is not reported as unready in
     // between, unless the image has to be pulled.
     if (std::ranges::all_of(actions.kill, &Kill::replaces)) co_return TimePoint::min();
+  } else if (actions.create_sandbox && ctx_.env.clock->now() < sandbox_not_before_) {
+    next = std::min(next, sandbox_not_before_);
   } else if (actions.create_sandbox) {
     const Result<void> created = co_await create_sandbox();
     if (created) {
@@ -307,7 +309,14 @@ Task<Result<void>> PodWorker::create_sandbox() {
       co_return prepared;
     }
   }
-  co_return co_await sandbox_.create();
+  const Result<void> created = co_await sandbox_.create();
+  if (!created) {
+    // The removal of a failed sandbox requests a sync, which must not try again at once. The limit
+    // lets pods start soon after a network plugin is installed.
+    sandbox_not_before_ =
+        ctx_.env.clock->now() + std::min<Duration>(set_up_retry_delay(sandbox_failures_), 8s);
+  }
+  co_return created;
 }
 
 // Restarts all containers for a restart rule (KEP-5532): the pod keeps its sandbox and its volumes.

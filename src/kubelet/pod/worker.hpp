@@ -93,7 +93,8 @@ class PodWorker {
   ContainerStopper stopper_{pod_, sandbox_, containers_, prober_};
   PodResize resize_{pod_, sandbox_, containers_, stopper_};
   ContainerStarter starter_{pod_, sandbox_, containers_, stopper_, resize_};
-  int sandbox_failures_ = 0;             // consecutive
+  int sandbox_failures_ = 0;  // consecutive
+  TimePoint sandbox_not_before_ = TimePoint::min();
   std::optional<TimePoint> first_seen_;  // until the pod is running, for its start duration
   // Not a State: a pod that another client made terminal in the API is cleaned up in any state.
   bool cleaned_up_ = false;

@@ -65,13 +65,15 @@ void Prober::watch(TaskGroup& group, ProbeTarget target) {
   forget(container.name());
   const auto w = std::make_shared<Watched>(std::move(target), env_.executor);
   watched_[container.name()] = w;
-  const bool started = !container.startup_probe().is_set();
-  w->health.started = started || w->target.reported.started();
+  const bool started = !container.startup_probe().is_set() || w->target.reported.started();
+  w->health.started = started;
   w->health.ready =
       (started && !container.readiness_probe().is_set()) || w->target.reported.ready();
   const std::string name = "probe " + w->target.pod->key().to_string() + " " + container.name();
   for (const ProbeType type : {ProbeType::startup, ProbeType::liveness, ProbeType::readiness}) {
     if (!probe_of(container, type).is_set()) continue;
+    // A previous kubelet saw it succeed. Another success would reset the readiness.
+    if (type == ProbeType::startup && w->health.started) continue;
     group.spawn(
         name, retry_on_exception(env_, "kubelet", name, [this, w, type] { return run(w, type); }));
   }

@@ -7,6 +7,7 @@ import os
 import pathlib
 import signal
 import subprocess
+import time
 
 import debian
 import harness
@@ -214,13 +215,31 @@ def a_restart_calls_no_plugin():
     check(before < addresses() and (len(calls("ADD")), len(calls("DEL"))) == (5, 0), harness.text_of(home / "calls"))
 
 
+def a_restart_repeats_no_startup_probe():
+    """Cilium's agent has these probes. A second success of the first made it unready until the next of the second."""
+    probe = {"tcpSocket": {"port": 8080}, "periodSeconds": 1, "failureThreshold": 100}
+    container = {"name": "c", "image": "skiff/demo", "startupProbe": probe, "readinessProbe": probe}
+    run("probed", "--overrides=" + json.dumps({"spec": {"containers": [container]}}))
+    ready("probed")
+    path = f"/api/v1/nodes/{cluster.json('get', 'pod', 'probed')['spec']['nodeName']}/proxy/metrics/probes"
+    cluster.kill()
+    cluster.start()
+    wait_for("a readiness probe", lambda: '"Readiness"' in cluster.kubectl("get", "--raw", path, ok=False).stdout)
+    check('"Startup"' not in cluster.kubectl("get", "--raw", path).stdout, "the startup probe ran again")
+    cluster.kubectl("delete", "pod", "probed")
+
+
 def a_failure_is_reported_and_leaks_no_address():
     (home / "refuse-ADD").touch()
+    began = time.monotonic()
     run("unlucky")
     wait_for(
         "an event",
         lambda: 'plugin type="witness" failed (add): the agent is away' in cluster.kubectl("get", "events").stdout,
     )
+    wait_for("a third attempt", lambda: sum("K8S_POD_NAME=unlucky;" in call for call in calls("ADD")) >= 3)
+    # A lower bound, which a slow machine cannot break.
+    check(time.monotonic() - began >= 3, "the attempts have no back-off")
     (home / "refuse-ADD").unlink()
     ready("unlucky")
     check(addresses() == leases(), f"{addresses()} {leases()}")
@@ -277,6 +296,7 @@ STEPS = [
     pods_find_services_by_name,
     network_policies_get_a_warning,
     a_restart_calls_no_plugin,
+    a_restart_repeats_no_startup_probe,
     a_failure_is_reported_and_leaks_no_address,
     status_tests_the_plugins_network_if_it_can,
     status_is_undecided_if_the_plugin_isolates_test_pods,
