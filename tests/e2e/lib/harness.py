@@ -69,6 +69,8 @@ def on_terminal(command, answer, env=None, redirected=False):
 def enter_namespace():
     """Returns only inside the namespace."""
     if os.environ.get("SKIFF_E2E_NETNS"):
+        if "SKIFF_E2E_VM" in os.environ and not os.path.ismount("/sys/kernel/security"):  # AppArmor needs it
+            subprocess.run(["mount", "-t", "securityfs", "securityfs", "/sys/kernel/security"], check=True)
         return
     if os.geteuid() != 0:
         skip("needs root: namespaces, cgroups and nftables")

@@ -2,7 +2,10 @@
 """./dev vm NAME...: end-to-end tests under Debian's own kernel, for what this machine's may lack: WireGuard, cgroups v2, AppArmor, SELinux.
 
 The machine is emulated, since KVM inside another virtual machine may hang. It has no network.
-It sees this machine's files, and what it writes stays in its memory."""
+It sees this machine's files, and what it writes stays in its memory.
+
+Quote a test with its arguments: ./dev vm "container_parity FILE". SKIFF_VM_KERNEL names another of Debian's kernel
+metapackages, such as linux-image-6.12-amd64."""
 import os
 import pathlib
 import re
@@ -15,8 +18,18 @@ import tempfile
 import debian
 import harness
 
-KERNEL = harness.ROOT / "build" / "tools" / "kernel"
+KERNEL_PACKAGE = os.environ.get("SKIFF_VM_KERNEL", "linux-image-amd64")
+KERNEL = harness.ROOT / "build" / "tools" / KERNEL_PACKAGE
+APPARMOR = KERNEL.with_name("apparmor")
+RESULT_PORT = "/dev/ttyS1"
 FIRST_MODULES = ["virtio_pci", "9pnet_virtio", "9p", "overlay"]  # needed to load the other modules
+# Under -icount, an instruction takes a nanosecond of the guest's time however slow the emulation is, so timeouts and CPU limits
+# in the guest behave as on real hardware. The string and vector instructions of newer CPU models are slow to emulate.
+ACCELERATION = (
+    ["-accel", "kvm", "-cpu", "host"]
+    if os.environ.get("SKIFF_VM_ACCEL") == "kvm"
+    else ["-icount", "shift=0", "-cpu", "Westmere"]
+)
 
 INIT = """#!/busybox sh
 for module in /modules/*; do /busybox insmod $module; done
@@ -31,19 +44,25 @@ exec /busybox switch_root /new /bin/sh /tests.sh
 TESTS = """export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root
 mount -t proc proc /proc
 mount -t sysfs sysfs /sys
-mount -t cgroup2 cgroup2 /sys/fs/cgroup
+mount -t cgroup2 -o nsdelegate,memory_recursiveprot cgroup2 /sys/fs/cgroup
 mount -t securityfs securityfs /sys/kernel/security
 mount -t devtmpfs devtmpfs /dev
-mkdir -p /dev/pts /lib/modules /scratch
+mkdir -p /dev/pts /dev/shm /dev/mqueue /lib/modules /scratch
 mount -t devpts devpts /dev/pts
+mount -t tmpfs tmpfs /dev/shm
+mount -t mqueue mqueue /dev/mqueue
 mount -t tmpfs tmpfs /run
 mount -t tmpfs tmpfs /scratch
 mount --bind {modules} /lib/modules
+cp -r {apparmor}/etc/apparmor.d /etc
+find {apparmor} -name apparmor_parser -exec cp -t /usr/sbin {{}} +
 hostname vm
 echo 8 > /proc/sys/vm/nr_hugepages
-export TMPDIR=/scratch SKIFF_E2E_VM=1
+export TMPDIR=/scratch SKIFF_E2E_VM=1 SKIFF_E2E_SLOWDOWN=2
+cd {directory}
+status=0
 {commands}
-echo "vm: ended with $?"
+echo "vm: ended with $status"
 {busybox} poweroff -f
 """
 
@@ -52,15 +71,17 @@ def output(*args, **more):
     return subprocess.run(args, check=True, stdout=subprocess.PIPE, **more).stdout
 
 
+def unpack(package, directory):
+    with tempfile.TemporaryDirectory() as tmp:
+        output("apt-get", "-qq", "download", package, cwd=tmp)
+        output("dpkg-deb", "-x", next(pathlib.Path(tmp).glob("*.deb")), directory)
+
+
 def fetch_kernel():
     """Its release, such as 6.1.0-40-amd64."""
     if not any(KERNEL.glob("lib/modules/*/modules.dep")):
-        package = re.search(
-            r"Depends: (linux-image-\S+)", output("apt-cache", "depends", "linux-image-amd64", text=True)
-        )[1]
-        with tempfile.TemporaryDirectory() as tmp:
-            output("apt-get", "-qq", "download", package, cwd=tmp)
-            output("dpkg-deb", "-x", next(pathlib.Path(tmp).glob("*.deb")), KERNEL)
+        package = re.search(r"Depends: (linux-image-\S+)", output("apt-cache", "depends", KERNEL_PACKAGE, text=True))[1]
+        unpack(package, KERNEL)
         if not (KERNEL / "lib").exists():
             (KERNEL / "lib").symlink_to("usr/lib")
         output("depmod", "-b", KERNEL, package.removeprefix("linux-image-"))
@@ -76,25 +97,20 @@ def initramfs(root, release, modules, init, script):
     (root / "init").write_text(init)
     (root / "init").chmod(0o755)
     (root / "tests").write_text(script)
-    return output("busybox", "cpio", "-o", "-H", "newc", input=output("find", ".", cwd=root), cwd=root)
+    return output(debian.BUSYBOX, "cpio", "-o", "-H", "newc", input=output("find", ".", cwd=root), cwd=root)
 
 
-def main(names):
-    if names == ["rootless"]:
-        import vm_rootless
-
-        return vm_rootless.main()
-    if names[0] == "systemd":
-        import vm_systemd
-
-        return vm_systemd.main(names[1:])
-    harness.fetch_kubectl()
+def run(commands, kernel_options="", result=os.devnull):
+    """Runs each list of arguments, and returns 0 if all succeed. What they write to RESULT_PORT goes to the file `result`."""
     release = fetch_kernel()
+    if not APPARMOR.exists():
+        unpack("apparmor", APPARMOR)
     with tempfile.TemporaryDirectory() as tmp, tempfile.NamedTemporaryFile() as archive:
-        commands = " && ".join(shlex.join([str(harness.ROOT / "tests" / "e2e" / "run"), name]) for name in names)
         script = TESTS.format(
             modules=shlex.quote(str(KERNEL / "lib" / "modules")),
-            commands=commands,
+            apparmor=shlex.quote(str(APPARMOR)),
+            directory=shlex.quote(os.getcwd()),
+            commands="\n".join(f"{shlex.join(map(str, command))} || status=$?" for command in commands),
             busybox=shlex.quote(str(debian.BUSYBOX)),
         )
         archive.write(initramfs(pathlib.Path(tmp), release, FIRST_MODULES, INIT, script))
@@ -104,12 +120,7 @@ def main(names):
                 "timeout",
                 "1800",
                 "qemu-system-x86_64",
-                "-accel",
-                "tcg",
-                "-cpu",
-                "max",
-                "-smp",
-                "2",
+                *ACCELERATION,
                 "-m",
                 "4G",
                 "-nodefaults",
@@ -117,13 +128,15 @@ def main(names):
                 "none",
                 "-serial",
                 "stdio",
+                "-serial",
+                f"file:{result}",
                 "-no-reboot",
                 "-kernel",
                 KERNEL / "boot" / f"vmlinuz-{release}",
                 "-initrd",
                 archive.name,
                 "-append",
-                "console=ttyS0 quiet panic=-1" + (" lsm=selinux" if "selinux" in names else ""),
+                f"console=ttyS0 quiet panic=-1 mitigations=off init_on_alloc=0 {kernel_options}",
                 "-virtfs",
                 "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap",
             ],
@@ -138,6 +151,20 @@ def main(names):
             if ended := re.match(r"vm: ended with (\d+)", line):
                 status = int(ended[1])
         return machine.wait() or status
+
+
+def main(names):
+    if names == ["rootless"]:
+        import vm_rootless
+
+        return vm_rootless.main()
+    if names[0] == "systemd":
+        import vm_systemd
+
+        return vm_systemd.main(names[1:])
+    harness.fetch_kubectl()
+    commands = [[harness.ROOT / "tests/e2e/run", *shlex.split(name)] for name in names]
+    return run(commands, "lsm=selinux" if "selinux" in names else "")
 
 
 if __name__ == "__main__":

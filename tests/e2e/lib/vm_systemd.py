@@ -24,13 +24,6 @@ import vm
 from harness import busybox_pod, check, wait_for
 
 SKIFF = os.environ.get("SKIFF", str(harness.ROOT / "build" / "skiff"))
-# Under -icount, an instruction takes a nanosecond of the guest's time however slow the emulation is, so timeouts and CPU limits
-# in the guest behave as on real hardware. The string and vector instructions of newer CPU models are slow to emulate.
-ACCELERATION = (
-    ["-accel", "kvm", "-cpu", "host"]
-    if os.environ.get("SKIFF_VM_ACCEL") == "kvm"
-    else ["-icount", "shift=0", "-cpu", "Westmere"]
-)
 INIT = """#!/busybox sh
 for module in /modules/*; do /busybox insmod $module; done
 /busybox mkdir -p /host /disk /new /dev
@@ -129,7 +122,7 @@ class Machine:
             self.process = subprocess.Popen(
                 [
                     "qemu-system-x86_64",
-                    *ACCELERATION,
+                    *vm.ACCELERATION,
                     "-m",
                     "1G",
                     "-nodefaults",
