@@ -4,6 +4,9 @@
     container_diff.py RECORDING FIRST-SEED COUNT
     tests/e2e/run container_parity RECORDING        # runs the same pods on skiff, and lists the differences
 
+    container_diff.py --vm RECORDING FIRST-SEED COUNT        # with cgroup v2 and AppArmor, in QEMU
+    ./dev vm "container_parity RECORDING"
+
 PATH must lead to etcd, kube-apiserver, kubelet, containerd 2 and runc 1.2 or later; older ones lack user namespaces.
 Run it as root. It uses namespaces and cgroups of its own. See docs/internals/upstream.md.
 """
@@ -17,14 +20,15 @@ PATH = os.environ["PATH"]
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e/lib"))
 import container_view  # noqa: E402
 import harness  # noqa: E402
-from isolated_node import run_isolated, set_up_namespaces, start_upstream  # noqa: E402
+import vm  # noqa: E402
+from isolated_node import cgroup_mounts, run_isolated, set_up_namespaces, start_upstream  # noqa: E402
 
 os.environ["PATH"] = PATH  # not the older programs that the tests unpack
 
 
 def start_node(scratch):
     set_up_namespaces(scratch)
-    start_upstream(scratch, container_view.write_images(scratch), ["--unsafe-no-fsync"])
+    start_upstream(scratch, container_view.write_images(scratch), ["--unsafe-no-fsync"], **container_view.KUBELET)
     # In place of the controller manager.
     container_view.create("serviceaccounts", {"metadata": {"name": "default"}})
     container_view.create("configmaps", {"metadata": {"name": "kube-root-ca.crt"}, "data": {"ca.crt": "unused"}})
@@ -32,24 +36,42 @@ def start_node(scratch):
     harness.wait_for("the node", lambda: "KubeletReady" in container_view.request("GET", node)[1], 120, 1)
 
 
+def run_in_vm(file, first, count):
+    program = ["env", f"PATH={PATH}", "GOGC=400", "/usr/bin/python3", __file__, "/scratch/recording", first, count]
+    copy = ["sh", "-c", f"(stty raw <&1; cat /scratch/recording) > {vm.RESULT_PORT}"]
+    return vm.run([program, copy], result=file)
+
+
+def kubelet_log(name):
+    """skiff's API server would not accept the kubelet's certificate."""
+    return container_view.request("GET", f"/containerLogs/default/{name}/main", port=10250)[1]
+
+
 def record(file, first, count):
     scratch = pathlib.Path(os.environ["SCRATCH"])
     pods = [container_view.random_pod(seed) for seed in range(first, first + count)]
+    programs = ("kubelet", "containerd", "runc")
+    versions = [subprocess.check_output([name, "--version"], text=True).splitlines()[0] for name in programs]
+    views = []
     try:
         start_node(scratch)
-        outputs = container_view.observe(pods, scratch)
-        views = [container_view.parse_view(output, pod) for output, pod in zip(outputs, pods)]
+        for output, pod in zip(container_view.observe(pods, scratch, kubelet_log), pods):
+            views.append(container_view.parse_view(output, pod))
+            print(pod["metadata"]["name"], views[-1].get("failure", "recorded"), flush=True)
     except harness.Failure:
         subprocess.run("tail -n 5 *.log", shell=True)
         raise
-    programs = ("kubelet", "containerd", "runc")
-    versions = [subprocess.check_output([name, "--version"], text=True).splitlines()[0] for name in programs]
-    container_view.save_recording(file, versions, pods, views)
+    finally:
+        container_view.save_recording(file, versions, pods, views)
 
 
 if __name__ == "__main__":
+    if len(sys.argv) == 5 and sys.argv[1] == "--vm":
+        sys.exit(run_in_vm(*sys.argv[2:]))
     if len(sys.argv) != 4 or not shutil.which("kubelet"):
         sys.exit(__doc__)
+    if [kind for _, kind, _ in cgroup_mounts()] == ["cgroup2"]:
+        sys.exit("failed to isolate the kubelet's cgroups: this host has only cgroup v2; use --vm")
     if os.getpid() != 1:
         sys.exit(run_isolated())
     record(pathlib.Path(sys.argv[1]).resolve(), int(sys.argv[2]), int(sys.argv[3]))

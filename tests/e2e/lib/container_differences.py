@@ -1,5 +1,6 @@
 """Runs the pods of a recording (container_view.py) on skiff, and compares what their containers see."""
 import collections
+import json
 import os
 import pathlib
 import re
@@ -30,7 +31,15 @@ def intended_value(key, theirs, pod):
         return theirs.replace("rw ", "ro ")
     if key == "mount /dev/shm":
         return r"rw nosuid nodev noexec relatime (idmapped )?tmpfs size=65536k"
+    if key == "content /sys/fs/cgroup/cgroup.controllers":
+        return r"cpuset cpu io memory (hugetlb )?pids\|"
+    if key.endswith(" pod memory.swap.max"):
+        return "0"
+    if " resized pod hugetlb" in key and "hugepages-2Mi" in container["resources"]["limits"]:
+        return str(2 << 20)
     if spec.get("hostUsers") is False:
+        if contexts.get("privileged") and theirs is None and re.fullmatch(r"content /sys/fs/cgroup/[^/]+", key):
+            return ".*"  # the host's root cgroup lacks the file
         if theirs and "devtmpfs" in theirs:  # a device, or a file that /dev/null masks
             return "None" if key.startswith("mount /dev/") else "rw nosuid tmpfs size=65536k mode=755"
         return {
@@ -46,6 +55,8 @@ def intended_value(key, theirs, pod):
 
 def is_comparable(key, here, recorded):
     """Whether this machine and that of the recording give a container the same to begin with."""
+    if key == "apparmor":
+        return here[key] == recorded[key]
     if "cgroup" in key:
         return here["cgroups"] == recorded["cgroups"] and ("memsw" not in key or os.path.exists(MEMSW))
     path = {"/dev/core": "/proc/kcore"}.get(key.split()[-1], key.split()[-1])
@@ -68,6 +79,8 @@ def start(node):
     """Starts an ImageLab with the probe's images."""
     container_view.set_up_host(node.data)
     node.flags += ["--node-name", container_view.NODE, "--token-auth-file", str(node.data / "tokens")]
+    (node.data / "kubelet.json").write_text(json.dumps(container_view.KUBELET))
+    node.flags += ["--kubelet-config", str(node.data / "kubelet.json")]
     node.start()
     node.wait_for_service_account()
     for archive in container_view.write_images(node.data):

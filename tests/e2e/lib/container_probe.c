@@ -2,6 +2,9 @@
 //
 //   probe main NAME   prints its own view, then that of "probe exec NAME", then "end", and sleeps
 //   probe exec NAME   sends its view to the first, over an abstract socket
+//   probe nest NAME   as "main", after moving to a child cgroup, as systemd and Docker do
+//   probe try NAME    as "exec", but fails unless the first is waiting for it
+//   probe exit        exits
 //   probe             sleeps, as a pod's pause process
 #define _GNU_SOURCE
 #include <errno.h>
@@ -11,6 +14,7 @@
 #include <linux/keyctl.h>
 #include <linux/nsfs.h>
 #include <linux/seccomp.h>
+#include <sched.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -101,12 +105,45 @@ static void print_process(void) {
   fprintf(out, "process\tfirst %d, session leader %d, terminal %d, nice %d, securebits %d\n",
           getpid() == 1, getsid(0) == getpid(), open("/dev/tty", O_RDONLY) >= 0,
           getpriority(PRIO_PROCESS, 0), prctl(PR_GET_SECUREBITS));
+  fprintf(out, "scheduling\tpolicy %d, huge pages disabled %d\n", sched_getscheduler(0),
+          prctl(PR_GET_THP_DISABLE, 0, 0, 0, 0));
+  fprintf(out, "reopen stderr\t%d\n", open("/dev/stderr", O_WRONLY | O_NOCTTY) >= 0);
+  print_content("/proc/self/attr/apparmor/current");
   fprintf(out, "keyring\t%ld\n",
           syscall(SYS_keyctl, KEYCTL_GET_KEYRING_ID, KEY_SPEC_SESSION_KEYRING, 0));
   print_denied_calls();
 }
 
+// access() asks the device cgroup, but not the driver.
+static void print_device_access(mode_t type, int major, int minor) {
+  const char* path = "/dev/probed";
+  const int made = mknod(path, type | 0600, makedev(major, minor)) == 0;
+  fprintf(out, "device %o %d:%d\tcreate %d, read %d, write %d\n", type, major, minor, made,
+          access(path, R_OK) == 0, access(path, W_OK) == 0);
+  unlink(path);
+}
+
+// Afterwards, no process can join the container's own cgroup. Does nothing with cgroup v1.
+static void enter_child_cgroup(void) {
+  char path[512];
+  FILE* file = fopen("/proc/self/cgroup", "r");
+  const int unified = fscanf(file, "0::/%511s", path) == 1;
+  fclose(file);
+  if (!unified) return;
+  const int back = open(".", O_PATH);
+  if (chdir("/sys/fs/cgroup") != 0 || chdir(path) != 0 || mkdir("init", 0755) != 0) abort();
+  const int procs = open("init/cgroup.procs", O_WRONLY);
+  const int control = open("cgroup.subtree_control", O_WRONLY);
+  if (write(procs, "0", 1) < 0 || fchdir(back) != 0) abort();
+  while (write(control, "+memory", 7) < 0) usleep(20000);  // until "probe try" has left
+  closefrom(back);
+}
+
 static void print_container(void) {
+  print_device_access(S_IFBLK, 7, 0);
+  print_device_access(S_IFCHR, 1, 3);
+  print_device_access(S_IFCHR, 10, 200);
+  print_device_access(S_IFCHR, 10, 229);
   for_each("/proc/{self/mountinfo,1/comm}", print_content);
   for_each("/etc/{hosts,hostname,resolv.conf}", print_content);
   for_each("/proc/sys/kernel/{hostname,domainname,shm_rmid_forced}", print_content);
@@ -118,6 +155,8 @@ static void print_container(void) {
            print_content);
   for_each("/sys/fs/cgroup/{cpu.{max,weight},memory.{max,swap.max,oom.group},pids.max}",
            print_content);
+  for_each("/sys/fs/cgroup/{cgroup.{controllers,type},memory.{min,low,high}}", print_content);
+  for_each("/sys/fs/cgroup/{cgroup.procs,cpu.pressure,io.stat,cpuset.cpus.effective}", print_file);
   for_each("{/,.,/etc/*,/dev,/dev/*,/dev/net/*,/dev/pts/*,/v,/v/*,/v/*/*}", print_file);
   for_each("/var/run/secrets/kubernetes.io/serviceaccount{,/token,/..data/,/..data/*}", print_file);
   for_each("/v/*/{..data/,..data/*}", print_file);
@@ -133,16 +172,21 @@ static void print_descriptors(void) {
 }
 
 int main(int argc, char** argv) {
-  if (argc != 3) return pause();
+  if (argc != 3) return argc == 2 ? 0 : pause();
   static char view[1 << 20];
   out = fmemopen(view, sizeof view, "w");
   print_descriptors();
+  if (strcmp(argv[1], "nest") == 0) enter_child_cgroup();
   print_process();
   struct sockaddr_un address = {AF_UNIX, ""};
   strncpy(address.sun_path + 1, argv[2], sizeof address.sun_path - 2);
   const int fd = socket(AF_UNIX, SOCK_STREAM, 0);
-  if (strcmp(argv[1], "exec") == 0) {
-    while (connect(fd, (struct sockaddr*)&address, sizeof address) != 0) usleep(20000);
+  const int once = strcmp(argv[1], "try") == 0;
+  if (once || strcmp(argv[1], "exec") == 0) {
+    while (connect(fd, (struct sockaddr*)&address, sizeof address) != 0) {
+      if (once) return 1;
+      usleep(20000);
+    }
     fclose(out);
     return dprintf(fd, "%s", view) < 0;
   }

@@ -10,6 +10,7 @@ import pathlib
 import random
 import re
 import resource
+import shutil
 import ssl
 import subprocess
 
@@ -52,6 +53,9 @@ OPTIONAL_PATHS = [
 STATUS_FIELDS = "Umask Uid Gid Groups SigBlk SigIgn CapInh CapPrm CapEff CapBnd CapAmb NoNewPrivs Seccomp".split()
 STANDARD_DEVICES = "core fd full mqueue null ptmx pts random shm stderr stdin stdout termination-log tty urandom zero"
 STANDARD_DEVICES = {*STANDARD_DEVICES.split(), "console"}
+KUBELET = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", "podPidsLimit": 500}
+CGROUP_FILES = """cpu.shares cpu.cfs_quota_us memory.limit_in_bytes pids.max cpu.weight cpu.max memory.max memory.high
+    memory.low memory.min memory.swap.max memory.oom.group hugetlb.2MB.max hugetlb.2MB.rsvd.max""".split()
 GET_KEYRING_ID, JOIN_SESSION_KEYRING, SESSION_KEYRING = 0, 1, -3
 
 
@@ -86,7 +90,42 @@ class Generator(random.Random):
     def resources(self):
         limits = self.some(0.7, cpu=["100m", "150m"], memory=["32Mi", "100M"])
         requests = self.some(0.7, cpu=["1m", "50m"], memory=["16Mi", "30M"])
-        return self.choice([{}, {"limits": limits}, {"requests": requests}, {"limits": limits, "requests": requests}])
+        large = {"cpu": self.choice(["333m", "1", "64"]), "memory": self.choice(["123456789", "1Ti"])}
+        return self.choice(
+            [
+                {},
+                {"limits": limits},
+                {"requests": requests},
+                {"limits": limits, "requests": requests},
+                {"limits": large, "requests": {"cpu": f"{self.randrange(100)}m", "memory": "20Mi"}},
+                {"limits": {**limits, self.choice(["cpu", "memory"]): "0"}},
+            ]
+        )
+
+    def add_cgroup_fields(self, pod):
+        """Adds what else decides the limits of the container and its pod."""
+        spec, main = pod["spec"], pod["spec"]["containers"][0]
+        spec.update(self.some(0.15, runtimeClassName=["overhead"], priorityClassName=["system-node-critical"]))
+        limits, requests = (main["resources"].get(kind, {}) for kind in ("limits", "requests"))
+        if self.random() < 0.25:
+            kind = self.choice([{"args": ["exit"]}, {"restartPolicy": "Always"}])
+            small = {"limits": {"cpu": "400m", "memory": "48Mi"}, "requests": {"cpu": "20m", "memory": "24Mi"}}
+            other = {"name": "other", "image": main["image"], "command": ["/probe"], **kind}
+            spec["initContainers"] = [{**other, **self.some(0.8, resources=[small])}]
+        if self.random() < 0.15 and "memory" in limits and has_huge_pages():
+            limits["hugepages-2Mi"] = "2Mi"
+        if requests.get("memory") == "20Mi":
+            resized = {"limits": {"cpu": "700m", "memory": "200Mi"}, "requests": {"cpu": "110m"}}
+            pod["metadata"].update(self.some(0.6, annotations=[{"resize": json.dumps(resized)}]))
+        elif self.random() < 0.25:
+            spec["resources"] = {"requests": {"cpu": "170m"}, "limits": self.some(0.7, cpu=["2"], memory=["256Mi"])}
+        if main["securityContext"].get("privileged") and "hostUsers" not in spec and self.random() < 0.5:
+            main["securityContext"]["runAsUser"] = 0
+            main["command"][1] = "nest"
+            del main["lifecycle"]
+            attempt = {"command": ["/probe", "try", pod["metadata"]["name"]]}
+            main["startupProbe"] = {"exec": attempt, "periodSeconds": 2, "timeoutSeconds": 99, "failureThreshold": 99}
+        return pod
 
     def volume_mount(self, name):
         mount = {"name": name, "mountPath": f"/v/{name}", **self.some(0.3, readOnly=[True])}
@@ -140,7 +179,11 @@ class Generator(random.Random):
             "volumeMounts": [self.volume_mount(volume) for volume in volumes],
             **self.some(0.15, workingDir=["/tmp", "/new/directory"], tty=[True], stdin=[True]),
         }
-        return {"metadata": {"name": name}, "spec": {**spec, "containers": [container]}}
+        return self.add_cgroup_fields({"metadata": {"name": name}, "spec": {**spec, "containers": [container]}})
+
+
+def has_huge_pages():
+    return int(harness.text_of("/proc/sys/vm/nr_hugepages") or 0) > 0
 
 
 def random_pod(seed):
@@ -169,13 +212,14 @@ def write_images(scratch):
     return archives
 
 
-def request(method, path, body=None):
+def request(method, path, body=None, port=6443):
     """Returns the status and the text of the response from the API server on this host."""
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
-    connection = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=60, context=tls)
+    connection = http.client.HTTPSConnection("127.0.0.1", port, timeout=60, context=tls)
     try:
-        headers = {"Authorization": "Bearer admin", "Content-Type": "application/json"}
+        kind = "application/strategic-merge-patch+json" if method == "PATCH" else "application/json"
+        headers = {"Authorization": "Bearer admin", "Content-Type": kind}
         connection.request(method, path, body and json.dumps(body), headers)
         response = connection.getresponse()
         return response.status, response.read().decode(errors="replace")
@@ -183,8 +227,8 @@ def request(method, path, body=None):
         connection.close()
 
 
-def create(kind, document):
-    status, text = request("POST", f"/api/v1/namespaces/default/{kind}", document)
+def create(kind, document, prefix="/api/v1/namespaces/default"):
+    status, text = request("POST", f"{prefix}/{kind}", document)
     check(status == 201, f"failed to create {document}: {text}")
 
 
@@ -193,6 +237,7 @@ def describe_host():
     capabilities = re.search(r"CapBnd:\s(\w+)", harness.text_of("/proc/self/status"))[1]
     hierarchies = [line.split(":")[1] for line in open("/proc/self/cgroup")]
     return {
+        "apparmor": [harness.text_of("/sys/module/apparmor/parameters/enabled"), bool(shutil.which("apparmor_parser"))],
         "capabilities": int(capabilities, 16),
         "cgroups": sorted(hierarchies),
         "kmsg": [f"{s.st_mode:o} {s.st_gid}" for s in map(os.stat, pathlib.Path("/dev").glob("kmsg"))],
@@ -200,10 +245,54 @@ def describe_host():
     }
 
 
-def observe(pods, scratch, at_once=10):
+def cgroup_mounts():
+    """Returns the mount point, type and options of each hierarchy."""
+    return [line.split()[1:4] for line in open("/proc/mounts") if line.split()[2] in ("cgroup", "cgroup2")]
+
+
+def cgroup_limits(container_id, stage):
+    """The limits of a container and its pod as the host sees them, in the probe's format."""
+    memberships = "".join(harness.text_of(f"/proc/{pid}/cgroup") for pid in os.listdir("/proc") if pid.isdigit())
+    paths = set(re.findall(rf":(/.*/{container_id})", memberships))
+    groups = [pathlib.Path(mount[0] + path) for mount in cgroup_mounts() for path in paths]
+    return "".join(
+        f"cgroup of the {stage} {level} {name}\t{(place / name).read_text()}"
+        for group in filter(os.path.exists, groups)
+        for level, place in (("container", group), ("pod", group.parent))
+        for name in CGROUP_FILES
+        if (place / name).exists()
+    )
+
+
+def observe_limits(pod):
+    """Returns cgroup_limits() of a running pod, and again after the resize that its annotation asks for."""
+    path = f"{PODS}/{pod['metadata']['name']}"
+
+    def status():
+        return json.loads(request("GET", path)[1])["status"]["containerStatuses"][0]
+
+    container_id = status()["containerID"].split("/")[-1]
+    limits = cgroup_limits(container_id, "new")
+    if "annotations" not in pod["metadata"]:
+        return limits
+    wanted = json.loads(pod["metadata"]["annotations"]["resize"])
+    code, text = request("PATCH", f"{path}/resize", {"spec": {"containers": [{"name": "main", "resources": wanted}]}})
+    check(code == 200, text)
+    wait_for("the resize", lambda: wanted["limits"].items() <= status()["resources"]["limits"].items(), 90, 0.3)
+    return limits + cgroup_limits(container_id, "resized")
+
+
+def pod_log(name):
+    return request("GET", f"{PODS}/{name}/log")[1]
+
+
+def observe(pods, scratch, log=pod_log):
     """Runs the pods and yields the output of each, or why it did not start."""
+    at_once = 4 if os.cpu_count() == 1 else 8  # so that their requests fit
     create("configmaps", {"metadata": {"name": "data"}, "data": {"key": "value"}})
     create("secrets", {"metadata": {"name": "data"}, "stringData": {"key": "value"}})
+    overhead = {"handler": "skiff", "overhead": {"podFixed": {"cpu": "10m", "memory": "5Mi"}}}
+    create("runtimeclasses", {"metadata": {"name": "overhead"}, **overhead}, "/apis/node.k8s.io/v1")
     volume = scratch / "volume"
     volume.mkdir()
     # Shared, as on a host with systemd.
@@ -213,14 +302,14 @@ def observe(pods, scratch, at_once=10):
         status = json.loads(request("GET", f"{PODS}/{name}")[1])["status"]
         state = status.get("containerStatuses", [{"state": {}}])[0]["state"]
         reason = state.get("waiting", state.get("terminated", {})).get("reason", "ContainerCreating")
-        if reason != "ContainerCreating" or status["phase"] == "Failed":
+        if reason not in ("ContainerCreating", "PodInitializing") or status["phase"] == "Failed":
             return f"failure\t{state or status}\n"
         selector = f"involvedObject.name={name},reason=FailedCreatePodSandBox"
         for event in json.loads(request("GET", f"/api/v1/namespaces/default/events?fieldSelector={selector}")[1])[
             "items"
         ]:
             return f"failure\t{event['message']}\n"
-        text = request("GET", f"{PODS}/{name}/log")[1].replace("\r", "") if "running" in state else ""
+        text = log(name).replace("\r", "") if "running" in state else ""
         return text.endswith("\nend\n") and text.removesuffix("end\n")
 
     for first in range(0, len(pods), at_once):
@@ -229,8 +318,9 @@ def observe(pods, scratch, at_once=10):
             pod = json.loads(json.dumps(pod).replace(HOST_VOLUME, str(volume)))
             pod["spec"].update(nodeName=NODE, restartPolicy="Never", terminationGracePeriodSeconds=1)
             create("pods", pod)
-        for name in names:
-            yield wait_for(f"the output of {name}", lambda: output(name), 60, 0.3)
+        for name, pod in zip(names, pods[first:]):
+            text = wait_for(f"the output of {name}", lambda: output(name), 60, 0.3)
+            yield text if text.startswith("failure") else text + observe_limits(pod)
         for name in names:
             request("DELETE", f"{PODS}/{name}?gracePeriodSeconds=0")
 
@@ -265,10 +355,10 @@ def process_view(raw):
     groups = {
         line.split(":")[1]: line.split(":")[2] for line in raw.pop("content /proc/self/cgroup").split("|") if line
     }
-    paths = {
-        re.sub(r".*(/kubepods.*/pod)[-\w]{36}/\w{64}$", r"\1UID/ID", path) for name, path in groups.items() if name
-    }
-    view["cgroup paths"] = " ".join(sorted(paths or groups.values()))
+    paths = [path for name, path in groups.items() if name] or groups.values()
+    paths = {re.sub(r".*(/kubepods.*/pod)[-\w]{36}/\w{64}", r"\1UID/ID", path) for path in paths}
+    view["cgroup paths"] = " ".join(sorted(paths))
+    view["apparmor"] = "enforced" if "(enforce)" in raw.pop("content /proc/self/attr/apparmor/current") else "none"
     score = int(raw.pop("content /proc/self/oom_score_adj").strip("|"))
     # Lowering it needs CAP_SYS_RESOURCE. A burstable container's depends on the host's memory.
     view["oom_score_adj"] = (

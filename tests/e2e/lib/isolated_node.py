@@ -12,6 +12,7 @@ import debian
 import harness
 from image_lab import entry, layer
 
+IN_VM = "SKIFF_E2E_VM" in os.environ
 NAMESPACE_SETUP = """
 ip link set lo up; ip link add eth0 type veth peer name peer; ip addr add 192.0.2.1/24 dev eth0
 ip link set eth0 up; ip link set peer up; ip route add default via 192.0.2.2
@@ -45,7 +46,11 @@ CONTAINERD = """version = 3
 [plugins."io.containerd.cri.v1.images".pinned_images]
 sandbox = "local.test/pause:1"
 [plugins."io.containerd.cri.v1.runtime"]
+disable_hugetlb_controller = false
 restrict_oom_score_adj = true
+[plugins."io.containerd.cri.v1.runtime".containerd.runtimes]
+runc.runtime_type = "io.containerd.runc.v2"
+skiff.runtime_type = "io.containerd.runc.v2"
 [plugins."io.containerd.cri.v1.runtime".cni]
 bin_dirs = ["{plugins}"]
 conf_dir = "{scratch}/cni"
@@ -64,8 +69,8 @@ path = "{scratch}/opt"
 
 
 def cgroup_mounts():
-    """Returns the mount point, type and options of each hierarchy."""
-    return [line.split()[1:4] for line in open("/proc/mounts") if line.split()[2] in ("cgroup", "cgroup2")]
+    """The hierarchies to isolate. A virtual machine's need no protection."""
+    return [] if IN_VM else container_view.cgroup_mounts()
 
 
 def run_isolated(**env):
@@ -87,7 +92,8 @@ def run_isolated(**env):
                 preexec_fn=lambda: [(group / "cgroup.procs").write_text("0") for group in groups],
             )
     finally:
-        subprocess.run(["find", *groups, "-depth", "-type", "d", "-delete"])
+        for group in groups:
+            subprocess.run(["find", group, "-depth", "-type", "d", "-delete"])
 
 
 def spawn(*argv):
@@ -108,8 +114,30 @@ def set_up_namespaces(scratch):
     for place, kind, options in cgroup_mounts():  # again, with the new cgroups as their roots
         subprocess.run(["umount", place], check=True)
         subprocess.run(["mount", "-t", kind, "-o", options, kind, place], check=True)
+    if IN_VM:  # in the root cgroup, the kubelet would not detect the swap controller
+        leave_root = "echo +memory > cgroup.subtree_control; mkdir node; echo $PPID > node/cgroup.procs"
+        subprocess.run(["sh", "-ec", leave_root], cwd="/sys/fs/cgroup", check=True)
     subprocess.run(["mount", "--make-rshared", "/"], check=True)
     container_view.set_up_host(scratch)
+
+
+def start_api_server(etcd_flags):
+    if IN_VM:  # where kube-apiserver would take most of the time
+        disabled = "scheduler,controllers,kubelet,network,proxy,dns,ingress,helm,servicelb,local-storage,metrics-server"
+        return spawn(
+            harness.ROOT / "build/skiff",
+            "server",
+            "--data-dir=data",
+            "--token-auth-file=tokens",
+            f"--disable={disabled}",
+        )
+    spawn("etcd", *etcd_flags)
+    spawn(
+        *"kube-apiserver --etcd-servers=http://127.0.0.1:2379 --cert-dir=certificates --token-auth-file=tokens".split(),
+        *"--service-account-key-file=account.key --service-account-signing-key-file=account.key".split(),
+        *"--service-account-issuer=issuer --service-cluster-ip-range=10.43.0.0/16 --allow-privileged".split(),
+        "--kubelet-preferred-address-types=InternalIP",
+    )
 
 
 def start_upstream(scratch, archives, etcd_flags=(), **kubelet):
@@ -125,13 +153,7 @@ def start_upstream(scratch, archives, etcd_flags=(), **kubelet):
     }.items():
         (scratch / name).write_text(text)
     spawn("containerd", "--config=containerd.toml")
-    spawn("etcd", *etcd_flags)
-    spawn(
-        *"kube-apiserver --etcd-servers=http://127.0.0.1:2379 --cert-dir=certificates --token-auth-file=tokens".split(),
-        *"--service-account-key-file=account.key --service-account-signing-key-file=account.key".split(),
-        *"--service-account-issuer=issuer --service-cluster-ip-range=10.43.0.0/16 --allow-privileged".split(),
-        "--kubelet-preferred-address-types=InternalIP",
-    )
+    start_api_server(etcd_flags)
     harness.wait_for("the API server", lambda: answers("/api/v1/namespaces/default/services/kubernetes"), 180, 1)
     pause = layer(entry("pause", (scratch / "probe").read_bytes(), mode=0o755))
     harness.docker_archive(scratch / "pause.tar", "local.test/pause:1", ["/pause"], layers=[pause], User="65535")

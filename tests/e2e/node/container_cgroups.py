@@ -20,9 +20,15 @@ LIMITS = {"limits": {"cpu": "900m", "memory": "400Mi"}}
 IMAGE = "java:1"
 
 
+def v2_mounts_of_host():
+    return [line for line in open("/proc/1/mounts") if " /sys/fs/cgroup cgroup2 " in line]
+
+
 def start():
+    before = v2_mounts_of_host()
     node.start()
     node.wait_for_service_account()
+    check(v2_mounts_of_host() == before, f"skiff changed the options of {before}")
     node.load(layer(link("lib", "usr/lib"), link("lib64", "usr/lib64")), name=IMAGE)
 
 
@@ -71,6 +77,16 @@ def exec_after_an_upgrade():
     node.kubectl("delete", "pod", "old")
 
 
-raise SystemExit(
-    harness.run_steps("container_cgroups", [start, jvm, privileged_jvm, hierarchies, exec_after_an_upgrade], node)
-)
+def exec_with_child_cgroups():
+    """With cgroup v2, systemd and Docker make the container's own cgroup unable to hold processes."""
+    nest = "mkdir init; echo 0 > init/cgroup.procs; echo +memory > cgroup.subtree_control"
+    script = f"own=$(cat /proc/1/cgroup); case $own in 0::*) cd /sys/fs/cgroup${{own#0::}}; {nest};; esac"
+    container = {"name": "main", "image": IMAGE, "command": ["sh", "-ec", f"{script}; echo done; exec sleep 1000"]}
+    node.create_pod("nested", containers=[{**container, "securityContext": {"privileged": True}}])
+    harness.wait_for("its cgroups", lambda: node.kubectl("logs", "nested", ok=False).stdout == "done\n")
+    node.kubectl("exec", "nested", "--", "busybox", "cmp", "/proc/1/cgroup", "/proc/self/cgroup")
+    node.kubectl("delete", "pod", "nested")
+
+
+STEPS = [start, jvm, privileged_jvm, hierarchies, exec_after_an_upgrade, exec_with_child_cgroups]
+raise SystemExit(harness.run_steps("container_cgroups", STEPS, node))
