@@ -13,7 +13,7 @@ sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / folder) for fo
 import harness  # noqa: E402
 import vm  # noqa: E402
 import workloads  # noqa: E402
-from vm_systemd import ACCELERATION, SKIFF  # noqa: E402
+from vm_systemd import SKIFF  # noqa: E402
 
 INIT = """#!/busybox sh
 for module in /modules/*; do /busybox insmod $module; done
@@ -67,7 +67,7 @@ def main(home, mib):
     (home / "initrd").write_bytes(vm.initramfs(home / "initramfs", release, modules, INIT, SCRIPT))
     command = [
         *f"timeout 900 qemu-system-x86_64 -m {mib} -nodefaults -display none -serial stdio -no-reboot".split(),
-        *ACCELERATION,
+        *vm.ACCELERATION,
         *("-kernel", vm.KERNEL / "boot" / f"vmlinuz-{release}", "-initrd", home / "initrd"),
         *("-append", "console=ttyS0 quiet panic=-1", "-drive", f"file={home}/disk,format=raw,if=virtio"),
         *("-virtfs", f"local,path={vm.KERNEL}/lib/modules,mount_tag=modules,security_model=none,readonly=on"),
