@@ -31,7 +31,7 @@ def start():
         (RETURN, 0, 0, FAIL | errno.ENOSYS),
         (IF_EQUAL, 0, 2, FSCONFIG),
         (LOAD, 0, 0, 24),  # the second argument
-        (IF_EQUAL, 3, 4, 0),  # FSCONFIG_SET_FLAG, which only overlayfs gets; it stands for "lowerdir+"
+        (IF_EQUAL, 3, 4, 0),  # FSCONFIG_SET_FLAG, for "lowerdir+"; it also disables the small shim program
         (IF_EQUAL, 0, 3, CLOSE_RANGE),
         (LOAD, 0, 0, 32),  # the third argument
         (IF_BITS, 0, 1, 4),  # CLOSE_RANGE_CLOEXEC
@@ -142,6 +142,7 @@ def older_kernels():
             check("requires Linux 5.10" in output and cri in output, f"{kernel.__name__}: {command}: {output[-500:]}")
     # With a CRI runtime, the installation gets as far as the next check.
     subprocess.run("ip link add lan up type bridge && ip addr add 10.99.0.2/24 dev lan", shell=True, check=True)
+    data[1] += "-new"
     output = refusal(linux_2_6, "install", "--", cri, "unix:///run/absent.sock", "--cluster-cidr", "10.99.0.0/16")
     check("10.99.0." in output, output)
 
