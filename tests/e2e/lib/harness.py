@@ -432,7 +432,7 @@ def http_get(host, port, path="/", timeout=5):
         connection.close()
 
 
-def busybox_rootfs():
+def busybox_rootfs(busybox=debian.BUSYBOX):
     """A layer (tar bytes) with busybox and links to its tools."""
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w") as tar:
@@ -441,7 +441,7 @@ def busybox_rootfs():
             info.type = tarfile.DIRTYPE
             info.mode = 0o1777 if directory == "tmp" else 0o755
             tar.addfile(info)
-        binary = debian.BUSYBOX.read_bytes()
+        binary = busybox.read_bytes()
         info = tarfile.TarInfo("bin/busybox")
         info.size, info.mode = len(binary), 0o755
         tar.addfile(info, io.BytesIO(binary))

@@ -6,23 +6,29 @@ It sees this machine's files, and what it writes stays in its memory.
 
 Quote a test with its arguments: ./dev vm "container_parity FILE". SKIFF_VM_KERNEL names another of Debian's kernel
 metapackages, such as linux-image-6.12-amd64."""
+import base64
 import os
 import pathlib
 import re
+import select
 import shlex
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
+import time
 
 import debian
 import harness
+from harness import check, wait_for
 
 KERNEL_PACKAGE = os.environ.get("SKIFF_VM_KERNEL", "linux-image-amd64")
 KERNEL = harness.ROOT / "build" / "tools" / KERNEL_PACKAGE
 APPARMOR = KERNEL.with_name("apparmor")
 RESULT_PORT = "/dev/ttyS1"
 FIRST_MODULES = ["virtio_pci", "9pnet_virtio", "9p", "overlay"]  # needed to load the other modules
+HOST_FILES = "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap"
 # Under -icount, an instruction takes a nanosecond of the guest's time however slow the emulation is, so timeouts and CPU limits
 # in the guest behave as on real hardware. The string and vector instructions of newer CPU models are slow to emulate.
 ACCELERATION = (
@@ -47,6 +53,7 @@ mount -t sysfs sysfs /sys
 mount -t cgroup2 -o nsdelegate,memory_recursiveprot cgroup2 /sys/fs/cgroup
 mount -t securityfs securityfs /sys/kernel/security
 mount -t devtmpfs devtmpfs /dev
+ln -s /proc/self/fd /dev/fd
 mkdir -p /dev/pts /dev/shm /dev/mqueue /lib/modules /scratch
 mount -t devpts devpts /dev/pts
 mount -t tmpfs tmpfs /dev/shm
@@ -77,27 +84,84 @@ def unpack(package, directory):
         output("dpkg-deb", "-x", next(pathlib.Path(tmp).glob("*.deb")), directory)
 
 
+def index_modules(kernel, release):
+    if not (kernel / "lib").exists():
+        (kernel / "lib").symlink_to("usr/lib")
+    output("depmod", "-b", kernel, release)
+
+
 def fetch_kernel():
     """Its release, such as 6.1.0-40-amd64."""
     if not any(KERNEL.glob("lib/modules/*/modules.dep")):
         package = re.search(r"Depends: (linux-image-\S+)", output("apt-cache", "depends", KERNEL_PACKAGE, text=True))[1]
         unpack(package, KERNEL)
-        if not (KERNEL / "lib").exists():
-            (KERNEL / "lib").symlink_to("usr/lib")
-        output("depmod", "-b", KERNEL, package.removeprefix("linux-image-"))
+        index_modules(KERNEL, package.removeprefix("linux-image-"))
     return next(KERNEL.glob("lib/modules/*")).name
 
 
-def initramfs(root, release, modules, init, script):
+def initramfs(root, release, modules, init, script, kernel=KERNEL, busybox=debian.BUSYBOX):
     (root / "modules").mkdir()
-    needed = output("modprobe", "-d", KERNEL, "-S", release, "--show-depends", "-a", *modules, text=True)
+    needed = output("modprobe", "-d", kernel, "-S", release, "--show-depends", "-a", *modules, text=True)
     for number, module in enumerate(dict.fromkeys(re.findall(r"^insmod (\S+)", needed, re.M))):
         shutil.copy(module, root / "modules" / f"{number:02}-{os.path.basename(module)}")
-    shutil.copy(debian.BUSYBOX, root)
+    shutil.copy(busybox, root)
     (root / "init").write_text(init)
     (root / "init").chmod(0o755)
     (root / "tests").write_text(script)
     return output(debian.BUSYBOX, "cpio", "-o", "-H", "newc", input=output("find", ".", cwd=root), cwd=root)
+
+
+class Machine:
+    """A guest that runs commands in a shell. It boots from the files `initrd` and `disk` in self.home."""
+
+    def __init__(self):
+        self.home = pathlib.Path(tempfile.mkdtemp(prefix="skiff-vm-"))
+        self.process = None
+        self.environment = ""  # lines that precede each script
+
+    def start(self, emulator, shell_device, kernel, kernel_flags):
+        """`shell_device` are the flags that connect the character device `shell`. The guest writes "done 0" to it."""
+        self.shell, guest = socket.socketpair()
+        command = [*emulator, "-m", "1G", "-nodefaults", "-display", "none", "-no-reboot"]
+        command += ["-serial", f"file:{self.home}/console"]
+        command += ["-chardev", f"socket,id=shell,fd={guest.fileno()}", *shell_device]
+        command += ["-kernel", kernel, "-initrd", self.home / "initrd"]
+        command += ["-append", f"loglevel=5 panic=-1 mitigations=off {kernel_flags}"]
+        command += ["-drive", f"file={self.home}/disk,format=raw,if=virtio", "-virtfs", HOST_FILES]
+        with guest:
+            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, pass_fds=[guest.fileno()])
+        self.read_result()
+
+    def read_result(self, seconds=600):
+        text, end = b"", time.monotonic() + seconds
+        while not (done := re.search(rb"done (\d+)\r?\n$", text)):
+            check(
+                select.select([self.shell], [], [], max(0, end - time.monotonic()))[0], f"the guest timed out: {text}"
+            )
+            text += (more := self.shell.recv(65536))
+            check(more, f"the guest stopped: {text}")
+        return int(done[1]), text[: done.start()].decode(errors="replace").replace("\r", "")
+
+    def run(self, script, ok=True):
+        """Returns the output; with ok=False, None if the script fails."""
+        encoded = base64.b64encode((self.environment + script).encode()).decode()
+        self.shell.sendall(f'sh -ec "$(echo {encoded} | base64 -d)" </dev/null 2>&1; echo "done $?"\n'.encode())
+        status, text = self.read_result()
+        check(not ok or status == 0, f"{script}: {text}")
+        return text if status == 0 else None
+
+    def until(self, script):
+        wait_for(script, lambda: self.run(script, ok=False) is not None, 300, 2)
+
+    def cut_power(self):
+        self.process.kill()
+        self.process.wait()
+        self.shell.close()
+
+    def remove(self):
+        if self.process:
+            self.cut_power()
+        shutil.rmtree(self.home)
 
 
 def run(commands, kernel_options="", result=os.devnull):
@@ -138,7 +202,7 @@ def run(commands, kernel_options="", result=os.devnull):
                 "-append",
                 f"console=ttyS0 quiet panic=-1 mitigations=off init_on_alloc=0 {kernel_options}",
                 "-virtfs",
-                "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap",
+                HOST_FILES,
             ],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
@@ -154,6 +218,10 @@ def run(commands, kernel_options="", result=os.devnull):
 
 
 def main(names):
+    if names in (["arm64"], ["arm64-4k"], ["arm64-16k"], ["linux-5.10"]):
+        import vm_kernels
+
+        return vm_kernels.main(names[0])
     if names == ["rootless"]:
         import vm_rootless
 

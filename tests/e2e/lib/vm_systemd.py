@@ -5,23 +5,18 @@ writes across boots. A power cut kills QEMU, so the guest's page cache is lost.
 
 The first step runs before any other, and they depend on that one only. The name `hardened` selects the steps for
 `skiff install --hardened`, which need no other."""
-import base64
 import contextlib
 import json
 import os
 import pathlib
 import re
-import select
-import shutil
-import socket
-import subprocess
 import tempfile
 import time
 
 import harness
 import releases
 import vm
-from harness import busybox_pod, check, wait_for
+from harness import busybox_pod, check
 
 SKIFF = os.environ.get("SKIFF", str(harness.ROOT / "build" / "skiff"))
 INIT = """#!/busybox sh
@@ -102,12 +97,10 @@ def fetch_resolved():
     return directory
 
 
-class Machine:
+class Machine(vm.Machine):
     def __init__(self):
-        self.home = pathlib.Path(tempfile.mkdtemp(prefix="skiff-vm-"))
+        super().__init__()
         self.release = vm.fetch_kernel()
-        self.process = None
-        self.environment = ""  # lines that precede each script
         (self.home / "root").mkdir()
         prepare = PREPARE.format(kernel=vm.KERNEL, resolved=fetch_resolved())
         modules = [*vm.FIRST_MODULES, "virtio_blk", "crc32c_generic", "ext4"]
@@ -117,68 +110,12 @@ class Machine:
         releases.package(SKIFF, self.home / "package")
 
     def boot(self, clock="utc", kernel_flags=""):
-        self.shell, guest = socket.socketpair()
-        with guest:
-            self.process = subprocess.Popen(
-                [
-                    "qemu-system-x86_64",
-                    *vm.ACCELERATION,
-                    "-m",
-                    "1G",
-                    "-nodefaults",
-                    "-display",
-                    "none",
-                    "-no-reboot",
-                    "-rtc",
-                    f"base={clock}",
-                    "-serial",
-                    f"file:{self.home}/console",
-                    "-chardev",
-                    f"socket,id=shell,fd={guest.fileno()}",
-                    "-serial",
-                    "chardev:shell",
-                    "-kernel",
-                    vm.KERNEL / "boot" / f"vmlinuz-{self.release}",
-                    "-initrd",
-                    self.home / "initrd",
-                    "-append",
-                    "console=ttyS0 loglevel=5 panic=-1 mitigations=off systemd.show_status=0 systemd.unit=multi-user.target "
-                    + kernel_flags,
-                    "-drive",
-                    f"file={self.home}/disk,format=raw,if=virtio",
-                    "-virtfs",
-                    "local,path=/,mount_tag=host,security_model=none,readonly=on,multidevs=remap",
-                ],
-                stdin=subprocess.DEVNULL,
-                pass_fds=[guest.fileno()],
-            )
-        self.read_result()
-
-    def read_result(self, seconds=600):
-        text, end = b"", time.monotonic() + seconds
-        while not (done := re.search(rb"done (\d+)\r?\n$", text)):
-            check(
-                select.select([self.shell], [], [], max(0, end - time.monotonic()))[0], f"the guest timed out: {text}"
-            )
-            text += (more := self.shell.recv(65536))
-            check(more, f"the guest stopped: {text}")
-        return int(done[1]), text[: done.start()].decode(errors="replace").replace("\r", "")
-
-    def run(self, script, ok=True):
-        """Returns the output; with ok=False, None if the script fails."""
-        encoded = base64.b64encode((self.environment + script).encode()).decode()
-        self.shell.sendall(f'sh -ec "$(echo {encoded} | base64 -d)" </dev/null 2>&1; echo "done $?"\n'.encode())
-        status, text = self.read_result()
-        check(not ok or status == 0, f"{script}: {text}")
-        return text if status == 0 else None
-
-    def until(self, script):
-        wait_for(script, lambda: self.run(script, ok=False) is not None, 300, 2)
-
-    def cut_power(self):
-        self.process.kill()
-        self.process.wait()
-        self.shell.close()
+        self.start(
+            ["qemu-system-x86_64", *vm.ACCELERATION, "-rtc", f"base={clock}"],
+            ["-serial", "chardev:shell"],
+            vm.KERNEL / "boot" / f"vmlinuz-{self.release}",
+            f"console=ttyS0 systemd.show_status=0 systemd.unit=multi-user.target {kernel_flags}",
+        )
 
     def tail(self, lines):
         journal = self.run(f"journalctl -u 'skiff*' -n {lines} -o cat", ok=False) if self.process.poll() is None else ""
@@ -189,11 +126,6 @@ class Machine:
         self.process.wait(600)
         self.shell.close()
         check("Waiting for process" not in harness.text_of(self.home / "console"), "systemd waited for a process")
-
-    def remove(self):
-        if self.process:
-            self.cut_power()
-        shutil.rmtree(self.home)
 
 
 machine = None

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the arm64 binary under QEMU: it starts a cluster of simulated nodes and serves kubectl.
 Skipped unless `./dev build arm64` (half an hour) was run before. Containers, firewalls and seccomp
-depend on the host's kernel and are not tested."""
+depend on the host's kernel and are tested by `./dev vm arm64`."""
 import os
 import pathlib
 import shutil
@@ -20,6 +20,12 @@ def emulated(folder):
     script.write_text(f'#!/bin/sh\nexec {EMULATOR} {PROGRAM} "$@"\n')
     script.chmod(0o755)
     return script
+
+
+def check_alignment():
+    """Debian has no kernel with 64 KB pages to run it on."""
+    headers = subprocess.run(["readelf", "-lW", PROGRAM], capture_output=True, text=True).stdout
+    check({line.split()[-1] for line in headers.splitlines() if " LOAD " in line} == {"0x10000"}, headers)
 
 
 def check_commands(skiff):
@@ -64,6 +70,7 @@ if EMULATOR is None:
     skip("needs qemu-aarch64-static (qemu-user-static)")
 fetch_kubectl()
 enter_namespace()
+check_alignment()
 with tempfile.TemporaryDirectory() as home:
     check_commands(emulated(home))
     cluster_answers(emulated(home))
