@@ -50,6 +50,9 @@ node = Node(flags=["--container-runtime-endpoint", SOCKET])
 
 
 def start():
+    # runsc changes the owner of its standard streams, which must not be the host's /dev/null.
+    subprocess.run(["mknod", "-m", "666", "/opt/null", "c", "1", "3"], check=True)
+    subprocess.run(["mount", "--bind", "/opt/null", "/dev/null"], check=True)
     os.makedirs("/opt/sysctls/vm")
     pathlib.Path("/opt/uid_map").write_text("0 1000 1\n")
     os.mkdir("/opt/wrappers")
