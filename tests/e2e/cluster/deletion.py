@@ -87,7 +87,6 @@ def the_server_starts():
             }
         )
     )
-    (shared / "kubelet").write_text("kind: KubeletConfiguration\ncontainerLogMaxSize: 100Ki\ncontainerLogMaxFiles: 2\n")
     plant(
         shared / "logs",
         "kube-proxy.log",
@@ -110,8 +109,7 @@ def the_server_starts():
         "1",
         "--audit-log-maxbackup",
         "1",
-        "--kubelet-config",
-        f"{shared}/kubelet",
+        *cluster.flags_to_retain_volumes(containerLogMaxSize="100Ki", containerLogMaxFiles=2),
         "--snapshot-dir",
         f"{shared}/snapshots",
         "--snapshot-schedule",

@@ -274,8 +274,9 @@ def remove_files(state, data):
     for record in pathlib.Path(data).glob("kubelet/pod-logs/*"):
         logs = record.readlink()
         for link in logs.parent.parent.glob("containers/*"):
-            if os.path.realpath(link).startswith(f"{logs}/"):
-                link.unlink(missing_ok=True)
+            with contextlib.suppress(FileNotFoundError):  # other nodes remove their own links
+                if os.path.realpath(link).startswith(f"{logs}/"):
+                    link.unlink()
         shutil.rmtree(logs, ignore_errors=True)
     remove_network_namespaces(state)
     pathlib.Path(f"{state}.error").unlink(missing_ok=True)
@@ -316,10 +317,11 @@ class Cluster:
         wait_for("/readyz", ready, seconds)
         return time.monotonic() - began
 
-    def flags_to_retain_volumes(self):
-        """By default, a node gives up deleted volumes if its disk is 85% full, whoever has filled it."""
+    def flags_to_retain_volumes(self, **settings):
+        """By default, a node gives up deleted volumes if its disk is 85% full, whoever has filled it.
+        `settings` are further fields of the KubeletConfiguration."""
         config = self.data / "retain-volumes.yaml"
-        config.write_text("kind: KubeletConfiguration\nimageGCHighThresholdPercent: 100\n")
+        config.write_text(json.dumps({"kind": "KubeletConfiguration", "imageGCHighThresholdPercent": 100, **settings}))
         return ["--kubelet-config", str(config)]
 
     def tail(self, lines=15):
