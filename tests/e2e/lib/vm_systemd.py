@@ -416,6 +416,14 @@ def a_hardened_installation_runs_pods():
     machine.until("skiff kubectl get pod bare | grep PodSecurity")
 
 
+def the_oom_killer_spares_both_services_but_not_their_containers():
+    scores = machine.run(
+        f"""for unit in skiff {CONTROL_PLANE}; do cat /proc/$(systemctl show -p MainPID --value $unit)/oom_score_adj; done
+        skiff kubectl exec plain -- cat /proc/1/oom_score_adj"""
+    )
+    check(scores == "-999\n-999\n1000\n", scores)
+
+
 def the_control_plane_cannot_reach_the_host():
     """Runs a shell in a copy of the control plane's unit, and as its user."""
     status = machine.run(f"cat /proc/$(systemctl show -p MainPID --value {CONTROL_PLANE})/status")
@@ -481,6 +489,7 @@ def a_hardened_installation_starts_at_boot_and_is_removed():
 
 HARDENED_STEPS = [
     a_hardened_installation_runs_pods,
+    the_oom_killer_spares_both_services_but_not_their_containers,
     the_control_plane_cannot_reach_the_host,
     a_hardened_installation_is_upgraded_and_rolled_back,
     a_hardened_control_plane_is_restored,
