@@ -12,6 +12,7 @@
 #include "skiff/process/start_error.hpp"
 #include "skiff/process/version.hpp"
 #include "skiff/store/format.hpp"
+#include "skiff/store/rejoin_advice.hpp"
 
 namespace skiff::membership {
 namespace {
@@ -60,9 +61,8 @@ Result<RaftMemberState> RaftMemberState::read(const std::string& data_dir) {
     m.removed = (*document)["removed"].as_bool();
   }
   if (m.id == 0 || m.name.empty()) {
-    return Error{
-        Code::invalid,
-        path + " is corrupt; restore it from a backup, or rejoin with an empty data directory"};
+    return Error{Code::invalid, path + " is corrupt; restore it from a backup, or rejoin; " +
+                                    store::kRejoinAdvice};
   }
   return m;
 }
@@ -117,8 +117,9 @@ Result<void> RaftMembership::check_new_directory() const {
   for (const char* name : {"/state.db", "/pki/ca.crt"}) {
     if (!path_exists(options_.data_dir + name)) continue;
     return Error{Code::conflict, options_.data_dir +
-                                     " already contains a cluster; join with an empty --data-dir, "
-                                     "or omit --server to start the existing cluster"};
+                                     " already contains a cluster; omit --server to start it, or "
+                                     "join with another --data-dir; " +
+                                     store::kRejoinAdvice};
   }
   return {};
 }
@@ -130,9 +131,8 @@ Task<Result<void>> RaftMembership::prepare() {
   if (known) {
     me_ = *known;
     if (me_.removed) {
-      co_return Error{Code::conflict,
-                      "this server was removed from its cluster: to have it join again, start it "
-                      "with an empty --data-dir"};
+      co_return Error{Code::conflict, std::string("this server was removed from its cluster; ") +
+                                          store::kRejoinAdvice};
     }
     if (me_.name != options_.node_name) {
       co_return Error{Code::conflict, "this data directory belongs to server " + me_.name +
@@ -533,8 +533,7 @@ api::Value RaftMembership::status() const {
             {{"what", "the server at " + s.foreign_server +
                           " belongs to this cluster as it was before a reset or restore, and may "
                           "accept writes of its own"},
-             {"advice",
-              "stop all former servers, and join them again with empty data directories"}}));
+             {"advice", std::string("stop all former servers; ") + store::kRejoinAdvice}}));
   }
   out.set("servers", std::move(servers));
   return out;

@@ -14,6 +14,7 @@
 #include "skiff/base/unique_fd.hpp"
 #include "skiff/cli/paths.hpp"
 #include "skiff/pki/keys.hpp"
+#include "skiff/store/rejoin_advice.hpp"
 
 namespace skiff::process {
 namespace {
@@ -154,12 +155,12 @@ Error with_recovery_advice(Error error, const ServerOptions& options) {
   const bool member =
       is_present(data_dir + "/server.json") || NodeRecord::read(data_dir).datastore == "raft";
   if (member) {
-    error.message +=
-        "; if another server is intact, run skiff server remove " + options.node_name +
-        " there (or skiff server --cluster-reset, if the intact servers are no majority), and join "
-        "again with an empty data directory, --server and --token; if none is, move " +
-        data_dir + "/server.json and " + data_dir +
-        "/raft away, and start with --cluster-init after a restore";
+    error.message += "; if another server is intact, run skiff server remove " + options.node_name +
+                     " there (or skiff server --cluster-reset, if the intact servers are no "
+                     "majority), and rejoin this one (" +
+                     store::kRejoinAdvice + "); if none is, move " + data_dir +
+                     "/server.json and " + data_dir +
+                     "/raft away, and start with --cluster-init after a restore";
   }
   for (const auto& feature : options.features) {
     const std::string advice = feature->recovery_advice(options);

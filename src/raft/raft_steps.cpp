@@ -1,6 +1,7 @@
 // Drives the Raft core: disk writes, outgoing and incoming messages, and timers.
 #include "raft_log.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/store/rejoin_advice.hpp"
 
 namespace skiff::raft {
 
@@ -316,7 +317,7 @@ bool RaftLogImpl::accept_frame(const FrameHeader& header) {
   }
   if (header.from == options_.id) {
     throttled_log_(sender, "another server has this server's identity",
-                   {Code::conflict, "empty its data directory and rejoin it"});
+                   {Code::conflict, store::kRejoinAdvice});
     return false;
   }
   if (header.to != options_.id) {
@@ -335,9 +336,8 @@ bool RaftLogImpl::accept_frame(const FrameHeader& header) {
     } else {
       throttled_log_(
           sender, "received a message from a different cluster",
-          {Code::forbidden,
-           "the peer's cluster was reset or is a different one; empty the data directory "
-           "of the wrong server and rejoin it"});
+          {Code::forbidden, std::string("the peer's cluster was reset or is a different one; ") +
+                                store::kRejoinAdvice});
       return false;
     }
   }
@@ -419,8 +419,8 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
   // A single such result may just be old.
   if (rv == SKIFF_LOST && ++peer.lost_entry_reports >= kMaxLostEntryReports) {
     peer.failure =
-        "it lost entries that it had acknowledged: remove it, empty its data directory and rejoin "
-        "it";
+        std::string("it lost entries that it had acknowledged: remove it and rejoin it; ") +
+        store::kRejoinAdvice;
     throttled_log_(header.address, "Raft peer lost acknowledged entries",
                    {Code::internal, peer.failure});
   } else if (rv > 0) {

@@ -169,9 +169,9 @@ Task<ClusterApi::Response> ClusterApi::node_certificate(const http::Request* req
   const std::string name = subject.common_name.substr(kNode.size());
   SKIFF_CO_CHECK(co_await registry_.catch_up());
   if (!registry_.get({api::find_resource("", "v1", "nodes"), "", name, ""})) {
-    co_return Error{Code::forbidden, "the cluster has no node " + name +
-                                         " any more: empty its data directory and join with a "
-                                         "token"};
+    co_return Error{Code::forbidden,
+                    "the cluster has no node " + name +
+                        " any more: move pki out of its data directory and join with a token"};
   }
   SKIFF_CO_CHECK(apiserver::NodeBindings(registry_).check_key(name, old.public_key().id()));
   SKIFF_CO_TRY(const auto pair, pki::load_key_pair(options_.data_dir + "/pki", "ca"));

@@ -72,7 +72,7 @@ class Server {
     } else if (options_.cluster_reset) {
       std::printf(
           "Cluster reset: this server is now the only member. Start it without --cluster-reset, "
-          "then rejoin the other servers with empty data directories.\n");
+          "then rejoin the other servers: see docs/guides/high-availability.md.\n");
     } else {
       for (const auto& feature : options_.features) feature->on_ready(options_);
       log::info("server", "skiff is ready",

@@ -142,9 +142,10 @@ bool NodeBindings::is_reserved(const std::string& name_or_address) const {
 Result<void> NodeBindings::check_key(const std::string& name, const std::string& key) const {
   const Binding binding = read(name);
   if (binding.revision == 0 || binding.has(key)) return {};
-  return Error{Code::unauthorized, "Unauthorized: the node name " + name +
-                                       " belongs to another machine; join with an empty data "
-                                       "directory and another --node-name"};
+  return Error{Code::unauthorized,
+               "Unauthorized: the node name " + name +
+                   " belongs to another machine; move pki out of the data directory, "
+                   "and join with a token and another --node-name"};
 }
 
 // Succeeds if the agent in `binding`, if any, no longer holds the name.

@@ -68,7 +68,7 @@ class BackupFeature final : public Feature {
     const std::vector<std::string> snapshots = list_snapshots(directory);
     if (snapshots.empty()) {
       return "there is no snapshot in " + directory +
-             ": restore a backup, or start a new cluster with an empty data directory";
+             ": restore a backup, or start a new cluster with another --data-dir";
     }
     const std::string advice = "to restore the newest snapshot, run: skiff snapshot restore " +
                                directory + "/" + snapshots.back() + " --data-dir " +

@@ -13,6 +13,7 @@
 
 #include "skiff/store/checksum.hpp"
 #include "skiff/store/format.hpp"
+#include "skiff/store/rejoin_advice.hpp"
 
 namespace skiff::raft {
 namespace {
@@ -133,9 +134,10 @@ Result<void> Segments::list() {
             [](const Segment& a, const Segment& b) { return a.seq < b.seq; });
   for (std::size_t i = 1; i < segments_.size(); ++i) {
     if (segments_[i].seq != segments_[i - 1].seq + 1) {
-      return Error{Code::internal, path(segments_[i - 1].seq + 1) +
-                                       " is missing: remove this server from the cluster, empty "
-                                       "its data directory and rejoin it"};
+      return Error{Code::internal,
+                   path(segments_[i - 1].seq + 1) +
+                       " is missing: remove this server from the cluster and rejoin it; " +
+                       store::kRejoinAdvice};
     }
   }
   return {};
@@ -169,9 +171,9 @@ Result<std::string> Segments::read_file(const std::string& path) const {
 Result<bool> Segments::read_segment(Segment& segment, bool newest, std::size_t expected_end,
                                     Entries::Loaded& loaded) {
   const std::string name = path(segment.seq);
-  const Error bad{Code::internal, name +
-                                      " is corrupt: remove this server from the cluster, empty its "
-                                      "data directory and rejoin it"};
+  const Error bad{Code::internal,
+                  name + " is corrupt: remove this server from the cluster and rejoin it; " +
+                      store::kRejoinAdvice};
   SKIFF_TRY(const auto file, read_file(name));
   const auto header = decode_header(file);
   if (!header || header->seq != segment.seq) {

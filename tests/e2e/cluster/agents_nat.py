@@ -190,12 +190,15 @@ def a_node_comes_back_after_a_year():
     check(end.returncode == 0, "the certificate was not renewed: " + end.stdout)
 
 
-def a_node_that_was_removed_stays_out():
+def a_node_that_was_removed_needs_a_token():
     c.stop()
     a.kubectl("delete", "node", "c")
     expire(c)
     error = c.refused("--server", f"https://{a.ip}:6443")
     check("the cluster has no node c any more" in error, error)
+    c.move_out_as_advised(error)
+    c.begin("--server", f"https://{a.ip}:6443", "--token", testbed.command("token", "create", "--agent").stdout.strip())
+    wait_for("node c", lambda: a.get("/api/v1/nodes/c")[0] == 200, 60)
 
 
 STEPS = [
@@ -207,6 +210,6 @@ STEPS = [
     a_tunnel_ends_when_the_node_is_reachable,
     agents_reconnect_after_a_server_restart,
     a_node_comes_back_after_a_year,
-    a_node_that_was_removed_stays_out,
+    a_node_that_was_removed_needs_a_token,
 ]
 raise SystemExit(harness.run_steps("agents behind NAT", STEPS, testbed))

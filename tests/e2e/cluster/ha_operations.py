@@ -90,8 +90,7 @@ def a_removal_cannot_destroy_the_quorum():
 def a_server_that_removed_itself_joins_again():
     testbed.command("server", "remove", "b", at="b")
     wait_for("b ends", lambda: b.process.poll() is not None)
-    check("empty --data-dir" in b.refused(), "b starts")
-    b.wipe()
+    b.move_out_as_advised(b.refused())
     join(b)
 
 

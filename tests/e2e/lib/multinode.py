@@ -3,6 +3,7 @@ import http.client
 import json
 import os
 import pathlib
+import re
 import shutil
 import signal
 import ssl
@@ -144,6 +145,15 @@ class Server:
         if ok:
             harness.check_exit(done, f"kubectl at {self.name}")
         return done
+
+    def move_out_as_advised(self, message):
+        """Moves the files that an error message names out of the data directory."""
+        advice = re.search(r"move (?:only )?([^;]+) out of \w+ data directory", message)
+        check(advice, message)
+        target = tempfile.mkdtemp(dir=self.testbed.directory)
+        for pattern in re.split(", | and ", advice[1]):
+            for path in list(self.data.glob(pattern)):
+                shutil.move(path, target)
 
     def wipe(self):
         shutil.rmtree(self.data, ignore_errors=True)
