@@ -8,6 +8,7 @@
 
 #include <algorithm>
 
+#include "prober.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/isolated_calls.hpp"
@@ -111,6 +112,21 @@ bool are_reached_from_elsewhere(const std::vector<IpAddress>& servers, const std
     if (!routed) break;
   }
   return routed;
+}
+
+Task<bool> any_server_answers(Env env, std::vector<std::string> urls,
+                              std::vector<IpAddress> servers) {
+  ProbeRequest request;
+  request.timeout = 2s;
+  for (const std::string& text : urls) {
+    const auto url = http::Url::parse(text);
+    if (!url) continue;
+    for (const IpAddress& server : servers)
+      request.probes.push_back({Probe::Kind::tls, server, url->port});
+  }
+  auto sending = send_probes(env, std::move(request));
+  const std::vector<ProbeResult> results = co_await std::move(sending);
+  co_return std::ranges::count(results, ProbeResult::Outcome::passed, &ProbeResult::outcome) != 0;
 }
 
 bool has_cluster(const std::string& data_dir) {
@@ -248,9 +264,16 @@ Task<void> wait_for_source_change(Env env, std::string current, std::vector<std:
     auto resolving = resolve_servers(env, urls);
     servers = co_await std::move(resolving);
   }
-  for (int in_a_row = 0; in_a_row < 2;) {
+  for (int in_a_row = 0;;) {
     co_await env.clock->sleep_for(kAddressPollPeriod);
     in_a_row = are_reached_from_elsewhere(servers, current) ? in_a_row + 1 : 0;
+    if (in_a_row < 2) continue;
+    // While a VPN is down, the default route matches its addresses but does not lead to them.
+    auto probing = any_server_answers(env, urls, servers);
+    const bool answered = co_await std::move(probing);
+    if (answered && are_reached_from_elsewhere(servers, current)) co_return;
+    if (in_a_row == 2)
+      log::info("agent", "no server answers on the new route; keeping the node IP");
   }
 }
 
