@@ -473,6 +473,10 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   SKIFF_CO_CHECK(configure(options_, o));
   o.reuse_last_image =
       options_.autonomous || !options_.agent || o.node_labels.contains(wellknown::kLocalCluster);
+  auto limiting = runtime_->limit_all_pods(kubelet::limits_of_all_pods(o));
+  const Result<void> limited = co_await std::move(limiting);
+  if (!limited)
+    log::warn("agent", "failed to enforce the reserved resources", {{"error", limited.error()}});
   kubelet_options_ = std::move(o);
   if (!options_.kubelet_only()) make_test_pods(kDemoImage);
   create_kubelet();

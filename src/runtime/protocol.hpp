@@ -32,7 +32,7 @@ enum class Type : std::uint16_t {
   list = 6,
   remove = 7,     // container: forget it; it must have ended
   reopen = 8,     // container
-  attach = 9,     // container; stdout and stderr write ends; the response has stdin
+  attach = 9,     // container, flags; stdout and stderr write ends; the response has stdin
   dial = 10,      // port; the response has a socket
   shutdown = 11,  // kills all containers and ends the shim
   // From the shim.
@@ -74,6 +74,7 @@ enum Flags : std::uint64_t {
   flag_stdin_once = 2,
   flag_tty = 4,
   flag_kill_descendants = 8,  // exec: killing the process also kills those that it started
+  flag_keep_stdin = 16,       // attach: the session does not count for flag_stdin_once
 };
 
 enum class State : std::uint64_t { starting = 0, running = 1, exited = 2 };

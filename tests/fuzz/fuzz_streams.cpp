@@ -124,12 +124,12 @@ struct EchoRuntime final : builders::FakeRuntime {
   std::vector<runtime::SandboxStatus> list_sandboxes() const override {
     return {{.id = "s", .state = runtime::SandboxState::ready, .config = {.uid = "u1"}}};
   }
-  Task<Result<std::unique_ptr<runtime::Stream>>> attach(std::string) override {
+  Task<Result<std::unique_ptr<runtime::Stream>>> attach(std::string, bool) override {
     co_return std::unique_ptr<runtime::Stream>(new EchoProcess(clock));
   }
   Task<Result<std::unique_ptr<runtime::Stream>>> exec(std::string id,
                                                       runtime::ExecRequest) override {
-    return attach(id);
+    return attach(id, true);
   }
   Task<Result<int>> dial(std::string, std::uint16_t port) override {
     if (port != 80) co_return Error{Code::unavailable, "connection refused"};

@@ -169,7 +169,7 @@ TEST_CASE("attach follows a container's own stdio") {
   c.stdin_open = true;
   c.stdin_once = true;
   std::string id = f.start(pod, c);
-  auto s = f.must(f.runtime().attach(id));
+  auto s = f.must(f.runtime().attach(id, true));
   int in = s->take_stdin();
   int out = s->take_stdout();
   int err = s->take_stderr();

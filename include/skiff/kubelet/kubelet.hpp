@@ -87,7 +87,7 @@ struct Options {
   // The Pod Security level that the node enforces itself. Above `privileged`, it does not trust the
   // API server to have validated pods, nor with access to the host's files.
   api::pod_security::Level pod_security = api::pod_security::Level::privileged;
-  // Resources reserved for the system: quantities for "cpu", "memory" and "ephemeral-storage".
+  // Resources reserved for the system: "cpu", "memory", "ephemeral-storage" and "pid".
   std::map<std::string, std::string> reserved;
   std::int64_t log_max_bytes = 10 << 20;  // size at which a container log is rotated
   std::int64_t log_max_files = 5;
@@ -125,6 +125,8 @@ struct Options {
   std::shared_ptr<http::Handler> zpages;  // serves /flagz and /statusz; may be null
   // Serves /test-pods; may be null.
   std::shared_ptr<http::Handler> test_pods;
+  // Whether a test pod has this UID, so that its mirror pod is not stale. May be empty.
+  std::function<bool(const std::string& uid)> is_test_pod;
   std::vector<CredentialProvider> credential_providers;
 };
 
@@ -135,6 +137,9 @@ std::string default_eviction_hard(std::int64_t memory_bytes);
 // Applies a KubeletConfiguration (kubelet.config.k8s.io/v1beta1, YAML) to `options`. Returns the
 // names of fields that are set but unsupported. Fails with bad_request on an invalid value.
 Result<std::vector<std::string>> read_configuration(std::string_view text, Options& options);
+
+// The node's memory and process IDs minus those that are reserved; unlimited where none are.
+runtime::Resources limits_of_all_pods(const Options& options);
 
 class Kubelet {
  public:

@@ -55,6 +55,31 @@ struct DnsConfig {
   std::vector<std::string> options;
 };
 
+enum class SeccompType : std::uint8_t { runtime_default, unconfined, localhost };
+struct SeccompConfig {
+  SeccompType type = SeccompType::runtime_default;
+  std::string localhost_path;  // a profile in the containers/common JSON form
+};
+
+struct SecurityContext {
+  bool privileged = false;
+  bool no_new_privileges = false;  // !allowPrivilegeEscalation
+  bool read_only_root = false;
+  std::vector<std::string> add_capabilities;  // "NET_ADMIN", "CAP_NET_ADMIN", "ALL"
+  std::vector<std::string> drop_capabilities;
+  std::optional<std::int64_t> run_as_user;
+  std::optional<std::int64_t> run_as_group;
+  std::string run_as_username;  // used when run_as_user is absent; "": the image's user
+  std::vector<std::int64_t> supplemental_groups;
+  bool strict_supplemental_groups = false;  // KEP-3619: do not merge /etc/group's memberships
+  SeccompConfig seccomp;
+  std::string apparmor;  // see sys::apparmor_profile
+  StringMap selinux;     // sys::SelinuxOptions
+  // Absent: the default lists; empty: none (procMount: Unmasked).
+  std::optional<std::vector<std::string>> masked_paths;
+  std::optional<std::vector<std::string>> readonly_paths;
+};
+
 struct SandboxConfig {
   // The pod's metadata.
   std::string name;
@@ -82,6 +107,8 @@ struct SandboxConfig {
   std::int64_t shm_size_bytes = 64 << 20;
   std::string runtime_handler;  // RuntimeClass handler; "" is the default
   bool privileged = false;      // one of its containers is
+  // The user, groups and SELinux options of a CRI runtime's sandbox process. Not kept in a status.
+  SecurityContext security;
 };
 
 enum class Propagation : std::uint8_t { none, host_to_container, bidirectional };
@@ -104,31 +131,6 @@ struct Device {
   std::string permissions = "rwm";
 };
 
-enum class SeccompType : std::uint8_t { runtime_default, unconfined, localhost };
-struct SeccompConfig {
-  SeccompType type = SeccompType::runtime_default;
-  std::string localhost_path;  // a profile in the containers/common JSON form
-};
-
-struct SecurityContext {
-  bool privileged = false;
-  bool no_new_privileges = false;  // !allowPrivilegeEscalation
-  bool read_only_root = false;
-  std::vector<std::string> add_capabilities;  // "NET_ADMIN", "CAP_NET_ADMIN", "ALL"
-  std::vector<std::string> drop_capabilities;
-  std::optional<std::int64_t> run_as_user;
-  std::optional<std::int64_t> run_as_group;
-  std::string run_as_username;  // used when run_as_user is absent; "": the image's user
-  std::vector<std::int64_t> supplemental_groups;
-  bool strict_supplemental_groups = false;  // KEP-3619: do not merge /etc/group's memberships
-  SeccompConfig seccomp;
-  std::string apparmor;  // see sys::apparmor_profile
-  StringMap selinux;     // sys::SelinuxOptions
-  // Absent: the default lists; empty: none (procMount: Unmasked).
-  std::optional<std::vector<std::string>> masked_paths;
-  std::optional<std::vector<std::string>> readonly_paths;
-};
-
 // A container's root file system: unpacked layers, lowest first (Image::layers).
 struct RootFs {
   std::vector<std::string> lower_dirs;
@@ -139,6 +141,7 @@ struct ContainerConfig {
   std::uint32_t attempt = 0;
   std::string image;                       // as in the pod spec
   std::string image_id;                    // Image::id
+  std::string image_digest;                // one of Image::digests; "" if it has none
   std::vector<std::string> volume_images;  // ids of images that it mounts as volumes
   ImageConfig image_config;                // defaults for command, args, working_dir and user
   RootFs rootfs;
@@ -325,6 +328,8 @@ class Runtime {
   // Disconnects from every shim and joins the Runtime's tasks. Pods keep running.
   virtual Task<void> close() = 0;
   virtual RuntimeInfo info() const = 0;
+  // Limits the memory and the processes of all pods together.
+  virtual Task<Result<void>> limit_all_pods(Resources) { co_return Result<void>(); }
 
   // Makes namespaces, cgroup and shim. The network namespace holds only `lo` (up): giving it an
   // address is the caller's next step (SandboxStatus::netns_path). Returns the id.
@@ -360,7 +365,8 @@ class Runtime {
                                              Duration timeout) = 0;
   virtual Task<Result<std::unique_ptr<Stream>>> exec(std::string id, ExecRequest request) = 0;
   // Attaches to the container's stdio; logging continues. wait() returns when the container exits.
-  virtual Task<Result<std::unique_ptr<Stream>>> attach(std::string id) = 0;
+  // Only a session `with_stdin` takes the input of a container with `stdin_once`.
+  virtual Task<Result<std::unique_ptr<Stream>>> attach(std::string id, bool with_stdin) = 0;
   // A TCP connection to 127.0.0.1 (else ::1) in the pod's network: a connected, non-blocking
   // socket that the caller owns.
   virtual Task<Result<int>> dial(std::string sandbox_id, std::uint16_t port) = 0;

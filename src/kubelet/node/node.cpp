@@ -119,6 +119,24 @@ MachineInfo read_machine(const std::string& data_dir) {
   return m;
 }
 
+runtime::Resources limits_of_all_pods(const Options& options) {
+  const auto limit = [&](const std::string& name, std::int64_t capacity) -> std::int64_t {
+    if (!options.reserved.contains(name)) return -1;
+    if (options.capacity.contains(name))
+      capacity = Quantity::parse(options.capacity.at(name))->value();
+    const std::int64_t remaining = capacity - Quantity::parse(options.reserved.at(name))->value();
+    return remaining > 0 ? remaining : -1;
+  };
+  const auto sysctl = [](const char* path) {
+    return parse_integer<std::int64_t>(first_line(path)).value_or(0);
+  };
+  runtime::Resources out;
+  out.memory_limit_bytes = limit("memory", read_machine(options.root_dir).memory_bytes);
+  out.pids_limit = limit(
+      "pid", std::min(sysctl("/proc/sys/kernel/pid_max"), sysctl("/proc/sys/kernel/threads-max")));
+  return out;
+}
+
 NodeReporter::NodeReporter(Env env, client::Client& client, runtime::Runtime& runtime,
                            runtime::ImageService& images, const Options& options)
     : env_(env),

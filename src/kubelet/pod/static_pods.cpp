@@ -246,6 +246,7 @@ Task<Result<void>> StaticPods::delete_stale_mirrors() {
   std::vector<PodPtr> stale;
   for (const PodPtr& mirror : pods_.all()) {
     if (!is_mirror_pod(*mirror)) continue;
+    if (options_.is_test_pod && options_.is_test_pod(mirror->annotations()[kHash])) continue;
     const PodPtr pod = find(mirror->key());
     if (!pod || !is_mirror_of(*mirror, *pod) || mirror->deleting()) stale.push_back(mirror);
   }

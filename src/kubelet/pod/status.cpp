@@ -121,6 +121,7 @@ void set_container_status(api::Editor<corev1::ContainerStatus> out, corev1::Pod 
       .set_restart_count(restarts != in.restarts.end() ? restarts->second : 0)
       .set_image(container.image())
       .set_image_id(s != nullptr ? s->config.image_id : "");
+  if (s != nullptr && !s->config.image_digest.empty()) out.set_image_id(s->config.image_digest);
   if (s != nullptr) out.set_container_id(api_container_id(*s));
   if (!ephemeral) out.set_started(running && (health == nullptr || health->started));
   if (running && s->user_known) set_user(out, *s);
@@ -310,7 +311,7 @@ std::vector<ContainerStatus> reported_instances(corev1::ContainerStatus reported
     s.config.name = reported.name();
     s.config.attempt = static_cast<std::uint32_t>(attempt--);
     s.config.image = reported.image();
-    s.config.image_id = reported.image_id();
+    s.config.image_id = reported.image_id();  // or a digest, which resolves to the same image
     s.state = ContainerState::exited;
     s.exit_code = static_cast<int>(state.exit_code());
     s.signal = static_cast<int>(state.signal());

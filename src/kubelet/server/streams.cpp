@@ -207,9 +207,9 @@ Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* e
   Result<RemoteChannels>& channels = *accepted;
   if (!channels) co_return channels.error();
   using Mode = RemoteCommand::Mode;
-  const Mode attach = status->config.stdin_once ? Mode::attach_once : Mode::attach;
+  const Mode attach = options.in && status->config.stdin_once ? Mode::attach_once : Mode::attach;
   RemoteCommand session(env_, std::move(*channels), exec ? Mode::exec : attach);
-  auto start = exec ? runtime_.exec(id, std::move(exec_request)) : runtime_.attach(id);
+  auto start = exec ? runtime_.exec(id, std::move(exec_request)) : runtime_.attach(id, options.in);
   co_await session.run(std::move(start), quota->revoked());
   co_return Result<void>{};
 }

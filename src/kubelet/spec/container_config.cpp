@@ -1,6 +1,7 @@
 #include "spec/container_config.hpp"
 
 #include "common/node_policy.hpp"
+#include "skiff/runtime/image_names.hpp"
 #include "skiff/runtime/image_user.hpp"
 #include "spec/admission.hpp"
 #include "spec/hostname.hpp"
@@ -45,8 +46,7 @@ runtime::SeccompConfig seccomp_config(corev1::Pod pod, corev1::Container contain
           ""};
 }
 
-Result<runtime::SecurityContext> security_context(corev1::Pod pod, corev1::Container container,
-                                                  const runtime::Image& image) {
+runtime::SecurityContext security_context(corev1::Pod pod, corev1::Container container) {
   runtime::SecurityContext s;
   const auto container_context = container.security_context();
   // The container's settings take precedence over the pod's.
@@ -78,13 +78,19 @@ Result<runtime::SecurityContext> security_context(corev1::Pod pod, corev1::Conta
     s.masked_paths.emplace();
     s.readonly_paths.emplace();
   }
-  if (container_context.has_run_as_non_root() ? container_context.run_as_non_root()
-                                              : pod_context.run_as_non_root()) {
-    const std::string subject =
-        "(pod: \"" + format_pod(pod) + "\", container: " + container.name() + ")";
-    SKIFF_CHECK(check_non_root(s, image.config.user, subject));
-  }
   return s;
+}
+
+// An image can have been pulled by several names. Prefers the one in the pod's spec.
+std::string repository_digest(const runtime::Image& image, const std::string& name,
+                              const std::string& default_registry) {
+  const auto parsed = runtime::ImageReference::parse(name);
+  if (!parsed || image.digests.empty()) return "";
+  const runtime::ImageReference wanted = runtime::normalize_reference(*parsed, default_registry);
+  for (const std::string& digest : image.digests) {
+    if (digest.starts_with(wanted.name() + "@" + wanted.digest)) return digest;
+  }
+  return image.digests.front();
 }
 
 }  // namespace
@@ -125,6 +131,7 @@ Result<runtime::SandboxConfig> sandbox_config(corev1::Pod pod, const Options& op
   for (const auto list : {spec.init_containers(), spec.containers()}) {
     for (const auto container : list) c.privileged |= container.security_context().privileged();
   }
+  c.security = security_context(pod, api::absent<corev1::Container>());
   c.user_namespace = spec.has_host_users() && !spec.host_users();
   c.log_directory = options.log_dir + "/" + log_directory_name(pod);
   c.qos_class = qos_class_of(pod);
@@ -145,6 +152,7 @@ Result<runtime::ContainerConfig> container_config(corev1::Pod pod, corev1::Conta
   c.name = container.name();
   c.image = container.image();
   c.image_id = image.id;
+  c.image_digest = repository_digest(image, c.image, options.default_registry);
   c.image_config = image.config;
   c.rootfs.lower_dirs = image.layers;
   Budget expanded(environment.max_bytes());
@@ -161,7 +169,14 @@ Result<runtime::ContainerConfig> container_config(corev1::Pod pod, corev1::Conta
   c.tty = container.tty();
   c.stop_signal = container.lifecycle().stop_signal().str();
   c.resources = container_resources(pod, container);
-  SKIFF_TRY(c.security, security_context(pod, container, image));
+  c.security = security_context(pod, container);
+  if (const auto own = container.security_context();
+      own.has_run_as_non_root() ? own.run_as_non_root()
+                                : pod.spec().security_context().run_as_non_root()) {
+    const std::string subject =
+        "(pod: \"" + format_pod(pod) + "\", container: " + container.name() + ")";
+    SKIFF_CHECK(check_non_root(c.security, image.config.user, subject));
+  }
   c.security.seccomp = seccomp_config(pod, container, options);
   return c;
 }

@@ -141,6 +141,7 @@ void visit_container(Visit&& f, C& c) {
   f("attempt", c.attempt);
   f("image", c.image);
   f("imageID", c.image_id);
+  f("imageDigest", c.image_digest);
   f("volumeImages", c.volume_images);
   f("layers", c.rootfs.lower_dirs);
   f("labels", c.labels);

@@ -274,7 +274,7 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::exec(std::string id, ExecRequ
   co_return std::unique_ptr<Stream>(std::move(stream));
 }
 
-Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::attach(std::string id) {
+Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::attach(std::string id, bool with_stdin) {
   auto found = find_container(id);
   if (!found) co_return found.error();
   ContainerPtr c = *found;
@@ -292,6 +292,7 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::attach(std::string id) {
   auto request = shim->next_request();
   Frame frame(Type::attach, request, static_cast<std::uint16_t>(sinks.size()));
   frame.put(Tag::container, id);
+  if (!with_stdin) frame.put(Tag::flags, std::uint64_t{protocol::flag_keep_stdin});
   auto response = co_await shim->call(request, frame.finish(), std::move(sinks));
   if (!response) co_return response.error();
   auto stream = std::make_unique<AttachStream>(c);
@@ -304,7 +305,7 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::attach(std::string id) {
   auto& received = (*response)->descriptors;
   if (!received.empty()) {
     if (tty) stream->terminal = UniqueFd(::fcntl(received.front().get(), F_DUPFD_CLOEXEC, 3));
-    if (c->status.config.stdin_open) stream->in = std::move(received.front());
+    if (with_stdin && c->status.config.stdin_open) stream->in = std::move(received.front());
     set_nonblocking(stream->in);
   }
   co_return std::unique_ptr<Stream>(std::move(stream));

@@ -55,6 +55,16 @@ Result<void> set_qos_shares(sys::Cgroups& cgroups, std::uint64_t burstable) {
   return {};
 }
 
+Result<void> limit_kubepods(sys::Cgroups& cgroups, const Resources& resources) {
+  const std::string group = qos_cgroup("guaranteed");
+  sys::CgroupLimits limits = cgroup_limits(resources);
+  // Without limits, only those of an earlier run have to be lifted.
+  if (limits.memory_bytes < 0 && limits.pids < 0 && !cgroups.stats(group)) return {};
+  limits.huge_pages = sys::huge_pages(sys::real_system());  // all of them
+  SKIFF_CHECK(cgroups.create(group));
+  return cgroups.set_limits(group, limits);
+}
+
 Result<void> resize_pod_cgroup(sys::Cgroups& cgroups, const SandboxConfig& config,
                                const std::vector<std::string>& exited, const Resources& resources) {
   // cgroup v1 rejects a CPU quota below that of any child cgroup, even an empty one.

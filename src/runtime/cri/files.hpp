@@ -56,6 +56,8 @@ std::string container_cgroup(const SandboxConfig& config, const std::string& con
 // Guaranteed pods are siblings of the other classes' cgroups. As upstream, the burstable class gets
 // the sum of its pods' CPU requests, and the best-effort class the minimum.
 Result<void> set_qos_shares(sys::Cgroups& cgroups, std::uint64_t burstable);
+// Sets the limits of the cgroup that contains all pods.
+Result<void> limit_kubepods(sys::Cgroups& cgroups, const Resources& resources);
 // Sets the limits of the pod's cgroup. `exited` are the IDs of its containers that have exited.
 Result<void> resize_pod_cgroup(sys::Cgroups& cgroups, const SandboxConfig& config,
                                const std::vector<std::string>& exited, const Resources& resources);

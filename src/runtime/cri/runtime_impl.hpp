@@ -49,6 +49,7 @@ class RuntimeImpl final : public Runtime {
   Task<void> close() override;
   RuntimeInfo info() const override;
 
+  Task<Result<void>> limit_all_pods(Resources limits) override;
   Task<Result<std::string>> run_sandbox(SandboxConfig config) override;
   Task<Result<void>> stop_sandbox(std::string id) override;
   Task<Result<void>> remove_sandbox(std::string id) override;
@@ -68,7 +69,7 @@ class RuntimeImpl final : public Runtime {
   Task<Result<ExecResult>> exec_sync(std::string id, std::vector<std::string> command,
                                      Duration timeout) override;
   Task<Result<std::unique_ptr<Stream>>> exec(std::string id, ExecRequest request) override;
-  Task<Result<std::unique_ptr<Stream>>> attach(std::string id) override;
+  Task<Result<std::unique_ptr<Stream>>> attach(std::string id, bool with_stdin) override;
   Task<Result<int>> dial(std::string sandbox_id, std::uint16_t port) override;
   Task<Result<void>> reopen_log(std::string id) override;
   Task<Result<std::vector<ContainerUsage>>> container_stats(std::string sandbox_id) override;

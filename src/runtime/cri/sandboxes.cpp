@@ -330,6 +330,11 @@ Task<Result<void>> RuntimeImpl::do_stop_sandbox(SandboxPtr sandbox) {
   co_return Result<void>();
 }
 
+Task<Result<void>> RuntimeImpl::limit_all_pods(Resources limits) {
+  auto work = [cgroups = cgroups_.get(), limits] { return limit_kubepods(*cgroups, limits); };
+  co_return co_await env_.blocking->run(std::move(work));
+}
+
 Task<void> RuntimeImpl::update_qos_shares() {
   const auto lock = co_await qos_mutex_.lock();
   std::uint64_t burstable = 0;

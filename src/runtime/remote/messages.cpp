@@ -49,6 +49,26 @@ std::string security_profile(ProfileType type, std::string_view localhost = "") 
   return Message().number(1, type).text(2, localhost).take();
 }
 
+std::string selinux_option(const SecurityContext& s) {
+  Message selinux;
+  std::uint32_t field = 1;
+  for (const char* part : {"user", "role", "type", "level"}) {
+    const auto found = s.selinux.find(part);
+    selinux.text(field++, found != s.selinux.end() ? found->second : "");
+  }
+  return selinux.take();
+}
+
+std::string packed_groups(const SecurityContext& s) {
+  std::string packed;  // Message::number() would omit the group 0
+  for (const std::int64_t group : s.supplemental_groups) {
+    std::uint64_t rest = as_varint(group);
+    for (; rest >= 0x80; rest >>= 7U) packed += static_cast<char>(rest | 0x80U);
+    packed += static_cast<char>(rest);
+  }
+  return packed;
+}
+
 void add_profiles(Message& out, const SecurityContext& s, const std::string& seccomp_root) {
   if (s.seccomp.type == SeccompType::localhost) {
     out.item(15, security_profile(kLocalhost, seccomp_root + "/" + s.seccomp.localhost_path));
@@ -63,14 +83,7 @@ void add_profiles(Message& out, const SecurityContext& s, const std::string& sec
     out.item(16, security_profile(s.apparmor == "unconfined" ? kUnconfined : kRuntimeDefault));
   }
   out.text(9, s.apparmor);
-  if (s.selinux.empty()) return;
-  Message selinux;
-  std::uint32_t field = 1;
-  for (const char* part : {"user", "role", "type", "level"}) {
-    const auto found = s.selinux.find(part);
-    selinux.text(field++, found != s.selinux.end() ? found->second : "");
-  }
-  out.item(4, selinux.take());
+  if (!s.selinux.empty()) out.item(4, selinux_option(s));
 }
 
 void add_user(Message& out, const SecurityContext& s, const std::string& image_user) {
@@ -82,13 +95,7 @@ void add_user(Message& out, const SecurityContext& s, const std::string& image_u
   }
   if (uid) out.item(5, int64_value(*uid));
   if (s.run_as_group) out.item(12, int64_value(*s.run_as_group));
-  std::string packed;  // Message::number() would omit the group 0
-  for (const std::int64_t group : s.supplemental_groups) {
-    std::uint64_t rest = as_varint(group);
-    for (; rest >= 0x80; rest >>= 7U) packed += static_cast<char>(rest | 0x80U);
-    packed += static_cast<char>(rest);
-  }
-  out.text(8, packed).number(17, s.strict_supplemental_groups ? 1 : 0);
+  out.text(8, packed_groups(s)).number(17, s.strict_supplemental_groups ? 1 : 0);
 }
 
 std::string container_security(const ContainerConfig& config, const SandboxConfig& pod,
@@ -106,6 +113,18 @@ std::string container_security(const ContainerConfig& config, const SandboxConfi
   add_texts(out, 14, s.readonly_paths.value_or(default_readonly_paths()));
   add_profiles(out, s, options.seccomp_profile_root);
   return out.take();
+}
+
+std::string sandbox_security(const SandboxConfig& pod) {
+  const SecurityContext& s = pod.security;
+  Message out;
+  out.item(1, namespace_options(pod, "")).number(6, pod.privileged);
+  if (!s.selinux.empty()) out.item(2, selinux_option(s));
+  if (s.run_as_user) out.item(3, int64_value(*s.run_as_user));
+  // The CRI forbids a group without a user.
+  if (s.run_as_user && s.run_as_group) out.item(8, int64_value(*s.run_as_group));
+  out.text(5, packed_groups(s)).number(11, s.strict_supplemental_groups ? 1 : 0);
+  return out.item(9, security_profile(kRuntimeDefault)).take();
 }
 
 std::string mount_message(const Mount& m) {
@@ -170,13 +189,13 @@ std::string encode_sandbox(const SandboxConfig& c, const RemoteOptions& options)
   StringMap annotations = c.annotations;
   annotations[kConfigAnnotation] = api::to_json(to_value(saved));
   out.map(6, with_pod_labels(c.labels, c, options)).map(7, annotations);
-  Message security, linux_config;
-  security.item(1, namespace_options(c, "")).number(6, c.privileged);
-  security.item(9, security_profile(kRuntimeDefault));
+  Message linux_config;
   const std::string root = cgroup_name(options.state_dir), group = pod_cgroup(c);
   const bool systemd = cgroup_driver_of(c) == CgroupDriver::systemd;
   linux_config.text(1, systemd ? slice_path(root, group) : "/" + root + "/" + group);
-  linux_config.item(2, security.take()).map(3, c.sysctls).item(5, encode_resources(c.resources));
+  linux_config.item(2, sandbox_security(c))
+      .map(3, c.sysctls)
+      .item(5, encode_resources(c.resources));
   return out.item(8, linux_config.take()).take();
 }
 
@@ -219,6 +238,7 @@ std::string encode_container(const ContainerConfig& c, const SandboxStatus& sand
   kept.attempt = c.attempt;
   kept.image = c.image;
   kept.image_id = c.image_id;
+  kept.image_digest = c.image_digest;
   kept.log_max_bytes = c.log_max_bytes;
   kept.log_max_files = c.log_max_files;
   kept.stdin_open = c.stdin_open;

@@ -169,6 +169,15 @@ Task<Result<void>> RemoteRuntime::remove_sandbox(std::string id) {
   co_return Result<void>();
 }
 
+Task<Result<void>> RemoteRuntime::limit_all_pods(Resources limits) {
+  SKIFF_CO_TRY(const CgroupDriver driver, co_await cgroup_driver());
+  SandboxConfig any_pod;
+  set_cgroup_driver(any_pod, driver);
+  SKIFF_CO_TRY(sys::Cgroups* const cgroups, cgroups_of(any_pod));
+  auto work = [cgroups, limits] { return limit_kubepods(*cgroups, limits); };
+  co_return co_await cgroup_thread_.run(std::move(work));
+}
+
 Task<void> RemoteRuntime::update_qos_shares(SandboxConfig config) {
   const Result<sys::Cgroups*> cgroups = cgroups_of(config);
   std::uint64_t burstable = 0;
@@ -322,11 +331,11 @@ Task<Result<std::unique_ptr<Stream>>> RemoteRuntime::exec(std::string id, ExecRe
   co_return co_await std::move(opening);
 }
 
-Task<Result<std::unique_ptr<Stream>>> RemoteRuntime::attach(std::string id) {
+Task<Result<std::unique_ptr<Stream>>> RemoteRuntime::attach(std::string id, bool with_stdin) {
   SKIFF_CO_TRY(const ContainerStatus container, container_status(id));
   ExecRequest request;
   request.tty = container.config.tty;
-  request.stdin_open = container.config.stdin_open;
+  request.stdin_open = with_stdin && container.config.stdin_open;
   grpc::Message message;
   message.text(1, id).number(2, request.stdin_open).number(3, request.tty);
   auto calling =

@@ -252,7 +252,8 @@ void Shim::attach(Client& client, const Message& m, std::vector<UniqueFd> descri
   std::vector<UniqueFd> response;
   int input = c->terminal ? c->terminal.get() : c->input.get();
   if (input >= 0) response.emplace_back(::fcntl(input, F_DUPFD_CLOEXEC, 3));
-  if (c->flags & protocol::flag_stdin_once) c->input.reset();
+  const bool keep = m.number(Tag::flags) & protocol::flag_keep_stdin;
+  if ((c->flags & protocol::flag_stdin_once) && !keep) c->input.reset();
   Frame frame(Type::ok, m.request, static_cast<std::uint16_t>(response.size()));
   client.send(frame.finish(), std::move(response));
 }

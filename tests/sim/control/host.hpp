@@ -70,7 +70,7 @@ class SimRuntime final : public runtime::Runtime {
   Task<Result<std::unique_ptr<runtime::Stream>>> exec(std::string, runtime::ExecRequest) override {
     return unsupported<std::unique_ptr<runtime::Stream>>();
   }
-  Task<Result<std::unique_ptr<runtime::Stream>>> attach(std::string) override {
+  Task<Result<std::unique_ptr<runtime::Stream>>> attach(std::string, bool) override {
     return unsupported<std::unique_ptr<runtime::Stream>>();
   }
   Task<Result<int>> dial(std::string, std::uint16_t) override { return unsupported<int>(); }

@@ -145,7 +145,7 @@ class FakeRuntime : public runtime::Runtime {
   Task<Result<std::unique_ptr<runtime::Stream>>> exec(std::string, runtime::ExecRequest) override {
     co_return refused();
   }
-  Task<Result<std::unique_ptr<runtime::Stream>>> attach(std::string) override {
+  Task<Result<std::unique_ptr<runtime::Stream>>> attach(std::string, bool) override {
     co_return refused();
   }
   Task<Result<int>> dial(std::string, std::uint16_t) override { co_return refused(); }
