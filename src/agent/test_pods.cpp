@@ -19,8 +19,6 @@ namespace {
 constexpr std::size_t kMaxTestPods = 16;
 constexpr Duration kTestPodLifetime = 2min;
 constexpr Duration kExecAllowance = 20s;  // beyond the timeout of the probes
-constexpr const char* kTestPodName = "skiff-test-pod";
-constexpr const char* kTestPodNamespace = "kube-system";
 
 // The image has no libraries.
 bool can_run_in_container() {
@@ -83,15 +81,16 @@ int status_of_test_pod_error(const Error& error) {
 // The codes of the runtime's errors would mean something else to the client.
 Error test_pod_failure(const Error& cause) { return {Code::internal, cause.message}; }
 
-// The kubelet's probes, the Ingress proxy and webhook calls reach pods from the host, by other
-// routes and firewall chains. So if the pod's results in `list` are good, the host tries too.
+// The kubelet's probes, the Ingress proxy and pods with hostNetwork reach pods and Services from
+// the host, by other routes and firewall chains. So if the pod's results in `list` are good, the
+// host tries too.
 Task<Result<api::Value>> repeat_from_host(Env env, ProbeRequest request, api::Value list) {
   SKIFF_CO_TRY(auto results, parse_probe_results(list, request.probes.size()));
   const std::vector<Probe> all = std::exchange(request.probes, {});
   std::vector<ProbeResult*> repeated;
   for (std::size_t i = 0; i < all.size(); ++i) {
     if (results[i].outcome != ProbeResult::Outcome::passed) co_return list;
-    if (all[i].kind != Probe::Kind::tcp_echo || all[i].port != kEchoPort) continue;
+    if (all[i].kind != Probe::Kind::tcp_echo && all[i].kind != Probe::Kind::api_server) continue;
     request.probes.push_back(all[i]);
     repeated.push_back(&results[i]);
   }
@@ -125,6 +124,8 @@ api::Value TestPodInfo::to_value() const {
                              {"clusterDomain", cluster_domain},
                              {"hostAddresses", address_list(host_addresses)},
                              {"hasServiceProxy", has_service_proxy},
+                             {"serviceAddresses", address_list(service_addresses)},
+                             {"servicePort", service_port},
                              {"behindNAT", behind_nat},
                              {"ca", ca_pem}});
 }
@@ -143,6 +144,8 @@ Result<TestPodInfo> TestPodInfo::parse(const api::Value& value) {
   info.cluster_domain = value["clusterDomain"].as_string();
   SKIFF_TRY(info.host_addresses, parse_address_list(value["hostAddresses"]));
   info.has_service_proxy = value["hasServiceProxy"].as_bool();
+  SKIFF_TRY(info.service_addresses, parse_address_list(value["serviceAddresses"]));
+  info.service_port = static_cast<std::uint16_t>(value["servicePort"].as_int());
   info.behind_nat = value["behindNAT"].as_bool();
   info.ca_pem = value["ca"].as_string();
   return info;
@@ -165,6 +168,7 @@ Task<Result<TestPodInfo>> TestPods::create() {
   }
   TestPodInfo info = options_.describe_node();
   info.id = env_.random->uuid();
+  info.service_port = static_cast<std::uint16_t>(kEchoPort + 1 + next_service_++);
   // Recorded first, so that it expires even if this task is cancelled.
   pods_[info.id].expires = env_.clock->now() + kTestPodLifetime;
   added_.notify_all();
@@ -184,8 +188,9 @@ Task<Result<std::string>> TestPods::start(runtime::Image image, TestPodInfo* inf
   if (options_.check_node) {
     SKIFF_CO_CHECK(co_await options_.check_node());
   }
+  if (options_.on_create) co_await options_.on_create(info);
   runtime::SandboxConfig sandbox;
-  sandbox.name = sandbox.hostname = kTestPodName;
+  sandbox.name = sandbox.hostname = test_pod_name(info->id);
   sandbox.name_space = kTestPodNamespace;
   sandbox.uid = info->id;
   sandbox.dns.emplace();
@@ -196,6 +201,7 @@ Task<Result<std::string>> TestPods::start(runtime::Image image, TestPodInfo* inf
   SKIFF_CO_TRY(const std::string sandbox_id, co_await std::move(running));
   auto attaching = attach(sandbox_id, info);
   SKIFF_CO_CHECK(co_await std::move(attaching));
+  if (options_.on_attached) co_await options_.on_attached(info);
   auto creating = runtime_.create_container(sandbox_id, test_container(image, options_));
   SKIFF_CO_TRY(const std::string container_id, co_await std::move(creating));
   auto starting = runtime_.start_container(container_id);
@@ -213,7 +219,11 @@ Task<Result<void>> TestPods::attach(std::string sandbox_id, TestPodInfo* info) {
   if (options_.network == nullptr) co_return Result<void>();
   SKIFF_CO_TRY(const runtime::SandboxStatus status, runtime_.sandbox_status(sandbox_id));
   api::Document<api::corev1::Pod> pod;
-  pod.edit().metadata().set_name(kTestPodName).set_namespace(kTestPodNamespace).set_uid(info->id);
+  pod.edit()
+      .metadata()
+      .set_name(status.config.name)
+      .set_namespace(kTestPodNamespace)
+      .set_uid(info->id);
   network::Sandbox sandbox;
   sandbox.id = sandbox_id;
   sandbox.netns_path = status.netns_path;
@@ -249,6 +259,10 @@ Task<Result<void>> TestPods::remove(std::string id) {
     }
     auto removing = runtime_.remove_sandbox(sandbox.id);
     SKIFF_CO_CHECK(co_await std::move(removing));
+  }
+  if (options_.on_removed) {
+    auto notifying = options_.on_removed(id);
+    co_await std::move(notifying);
   }
   pods_.erase(id);
   co_return Result<void>();

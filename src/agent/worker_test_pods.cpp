@@ -3,11 +3,17 @@
 #include <unistd.h>
 
 #include "skiff/agent/worker.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/editors/discovery.hpp"
+#include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/base/unique_fd.hpp"
 
 namespace skiff::agent {
 namespace {
+
+// The longest wait for a test pod's mirror pod or Service. The probes show if either is missing.
+constexpr Duration kTestObjectTimeout = 5s;
 
 void append_addresses(std::string_view list, std::vector<netlink::IpAddress>& out) {
   for (const std::string_view text : split_nonempty(list, ",")) {
@@ -25,11 +31,17 @@ Result<void> check_writable(const std::string& directory) {
   return errno_error(cause, "failed to write to " + directory);
 }
 
-// Other pods come from the API, and have volumes and logs.
+// Other pods come from the API, and have images, volumes and logs.
 Task<Result<void>> check_pod_prerequisites(Env env, client::Client* client,
-                                           const kubelet::Options* kubelet) {
+                                           const kubelet::Options* kubelet,
+                                           std::string image_root) {
   constexpr Duration kApiTimeout = 8s;  // less than `skiff status` waits for a test pod
-  auto write = [kubelet]() -> Result<void> {
+  auto write = [kubelet, image_root]() -> Result<void> {
+    for (const char* part : {"", "/ingest", "/blobs/sha256", "/layers", "/checksums"}) {
+      const std::string directory = image_root + part;
+      if (::access(directory.c_str(), F_OK) != 0) return unavailable(directory + " is missing");
+      SKIFF_CHECK(check_writable(directory));
+    }
     SKIFF_CHECK(check_writable(kubelet->root_dir));
     return check_writable(kubelet->log_dir);
   };
@@ -41,6 +53,85 @@ Task<Result<void>> check_pod_prerequisites(Env env, client::Client* client,
   co_return Result<void>();
 }
 
+// Calico refuses a pod that is not in the API, and Cilium drops its packets.
+api::Value test_mirror(const std::string& id, const std::string& node, const std::string& image) {
+  api::Document<api::corev1::Pod> pod;
+  pod.edit().set_api_version("v1").set_kind("Pod");
+  const auto metadata = pod.edit().metadata();
+  metadata.set_name(test_pod_name(id)).set_namespace(kTestPodNamespace);
+  metadata.labels().set("app", "skiff-test-pod");
+  metadata.annotations().set("kubernetes.io/config.source", "file");
+  metadata.annotations().set("kubernetes.io/config.hash", id);
+  metadata.annotations().set("kubernetes.io/config.mirror", id);
+  const auto spec = pod.edit().spec();
+  spec.set_node_name(node);
+  spec.tolerations().add().set_operator(api::corev1::TolerationOperator::kExists);
+  spec.containers().add().set_name(kProbeCommand).set_image(image);
+  return std::move(pod).release();
+}
+
+Task<void> create_test_mirror(Env env, client::Client* client, api::Value pod) {
+  auto creating =
+      with_timeout(*env.clock, kTestObjectTimeout, "waiting",
+                   client->create(client::resources::kPods.in(kTestPodNamespace), std::move(pod)));
+  const auto created = co_await std::move(creating);
+  if (!created)
+    log::warn("agent", "failed to add a test pod to the API", {{"error", created.error()}});
+}
+
+Task<void> delete_test_mirror(Env env, client::Client* client, std::string id) {
+  client::DeleteOptions at_once;
+  at_once.grace_period_seconds = 0;
+  auto deleting = with_timeout(
+      *env.clock, kTestObjectTimeout, "waiting",
+      client->remove(client::resources::kPods.at(kTestPodNamespace, test_pod_name(id)), at_once));
+  (void)co_await std::move(deleting);  // the kubelet deletes stale mirror pods
+}
+
+netlink::IpAddress first_address(netlink::Prefix range) {
+  const netlink::Bytes mask = range.mask();
+  for (std::size_t i = 0; i < mask.size(); ++i) range.address.bytes[i] &= mask[i];
+  return range.address;
+}
+
+void set_test_service(proxy::Proxy& proxy, const TestPodInfo& pod) {
+  using api::corev1::Protocol;
+  using api::discoveryv1::AddressType;
+  api::Document<api::corev1::Service> service;
+  api::Document<api::discoveryv1::EndpointSlice> prototype;
+  service.edit().metadata().set_name(test_pod_name(pod.id)).set_namespace(kTestPodNamespace);
+  const auto spec = service.edit().spec();
+  for (const auto& address : pod.service_addresses) spec.cluster_ips().add(address.to_string());
+  for (const auto& [name, protocol] :
+       {std::pair("tcp", Protocol::kTCP), std::pair("udp", Protocol::kUDP)}) {
+    spec.ports().add().set_name(name).set_protocol(protocol).set_port(pod.service_port);
+    prototype.edit().ports().add().set_name(name).set_protocol(protocol).set_port(kEchoPort);
+  }
+  std::vector<api::Value> slices;
+  for (const netlink::IpAddress& address : pod.addresses) {
+    auto slice = prototype;
+    slice.edit().set_address_type(address.v6 ? AddressType::kIPv6 : AddressType::kIPv4);
+    slice.edit().endpoints().add().addresses().add(address.to_string());
+    slices.push_back(std::move(slice).release());
+  }
+  proxy.set_local_service(pod.id, std::move(service).release(), std::move(slices));
+}
+
+// A connection that precedes the rules would stay untranslated. Polls, because a restart replaces
+// the proxy.
+Task<void> add_test_service(Env env, const std::unique_ptr<proxy::Proxy>* proxy,
+                            const TestPodInfo* pod) {
+  if (*proxy) set_test_service(**proxy, *pod);
+  const TimePoint deadline = env.clock->now() + kTestObjectTimeout;
+  while (*proxy && !(*proxy)->is_idle() && env.clock->now() < deadline)
+    co_await env.clock->sleep_for(5ms);
+}
+
+Task<void> remove_test_service(const std::unique_ptr<proxy::Proxy>* proxy, std::string id) {
+  if (*proxy) (*proxy)->set_local_service(id, api::Value(), {});
+  co_return;
+}
+
 }  // namespace
 
 void Worker::make_test_pods(std::string image) {
@@ -50,8 +141,28 @@ void Worker::make_test_pods(std::string image) {
   o.uses_cni = cni_ != nullptr;
   o.uses_cri = uses_cri();
   o.image = [this, image] { return images_->resolve(image); };
-  o.check_node = [this] { return check_pod_prerequisites(env_, &client_, &kubelet_options_); };
-  o.describe_node = [this] {
+  o.check_node = [this] {
+    return check_pod_prerequisites(env_, &client_, &kubelet_options_,
+                                   options_.data_dir + "/images");
+  };
+  const bool has_cni_plugin = !network_ && pod_network() != nullptr;
+  // A plugin may translate Service addresses itself, and would not know this Service.
+  const bool has_service = network_ && !options_.disabled("proxy");
+  if (has_cni_plugin) {
+    o.on_create = [this, image](const TestPodInfo* pod) {
+      return create_test_mirror(env_, &client_, test_mirror(pod->id, options_.node_name, image));
+    };
+    o.on_removed = [this](std::string id) {
+      return delete_test_mirror(env_, &client_, std::move(id));
+    };
+    kubelet_options_.is_test_pod = [this](const std::string& id) {
+      return test_pods_->contains(id);
+    };
+  } else if (has_service) {
+    o.on_attached = [this](const TestPodInfo* pod) { return add_test_service(env_, &proxy_, pod); };
+    o.on_removed = [this](std::string id) { return remove_test_service(&proxy_, std::move(id)); };
+  }
+  o.describe_node = [this, has_cni_plugin, has_service] {
     TestPodInfo info;
     append_addresses(options_.cluster_dns(), info.dns_servers);
     info.cluster_domain = options_.cluster_domain;
@@ -60,7 +171,11 @@ void Worker::make_test_pods(std::string image) {
     append_addresses(
         everywhere ? options_.node_ip + "," + options_.second_node_ip : options_.bind_address,
         info.host_addresses);
-    info.has_cni_plugin = !network_ && pod_network() != nullptr;
+    info.has_cni_plugin = has_cni_plugin;
+    // No Service is given the first address of a range.
+    for (const netlink::Prefix& range : addresses_.service.list) {
+      if (has_service) info.service_addresses.push_back(first_address(range));
+    }
     info.has_service_proxy = !options_.disabled("proxy");
     info.ca_pem = kubelet_options_.tls.client_ca_pem;
     return info;

@@ -131,6 +131,8 @@ struct Proxy::State {
   std::unique_ptr<UserspaceProxy> userspace_proxy;  // used instead of nftables
   std::optional<TypedInformer<Node>> nodes;         // all nodes, for the userspace proxy
   std::set<NamespacedName> dirty_services, dirty_pods;
+  // Each with its EndpointSlices. The keys have no namespace.
+  std::map<NamespacedName, std::pair<api::Value, std::vector<api::Value>>> local_services;
   std::optional<std::string> zone;  // kept here because a worker thread may be using the tables
   LocalNode local_node;             // likewise
   bool first_sync = true;
@@ -320,6 +322,12 @@ Task<void> Proxy::State::update_services() {
 // on a worker thread. The first sync stays on the loop, where a crash is attributed to its Service,
 // which can then be quarantined.
 Task<std::size_t> Proxy::State::update_service(const NamespacedName* key) {
+  if (const auto local = local_services.find(*key); local != local_services.end()) {
+    const auto& [own, values] = local->second;
+    const std::vector<EndpointSlice> own_slices(values.begin(), values.end());
+    for (Table& t : tables) t.update(*key, Service(own), own_slices);
+    co_return own_slices.size();
+  }
   const Ptr<Service> service = services.get(*key);
   const std::vector<Ptr<EndpointSlice>> service_slices =
       slices.by_index(kSlicesByService, key->to_string());
@@ -569,18 +577,24 @@ void Proxy::set_apiserver_aliases(std::map<IpAddress, IpAddress> aliases) {
   state_->set_local_node(std::move(next));
 }
 
+void Proxy::set_local_service(const std::string& name, api::Value service,
+                              std::vector<api::Value> slices) {
+  const NamespacedName key{"", name};
+  state_->local_services.erase(key);
+  if (!service.is_null()) state_->local_services[key] = {std::move(service), std::move(slices)};
+  state_->mark_dirty(key);
+}
+
+bool Proxy::is_idle() const noexcept {
+  return !state_->working && state_->dirty_services.empty() && state_->dirty_pods.empty();
+}
+
 Task<void> Proxy::wait_idle() {
   co_await yield();
-  while (state_->working || !state_->dirty_services.empty() || !state_->dirty_pods.empty())
-    co_await state_->idle.wait();
+  while (!is_idle()) co_await state_->idle.wait();
 }
 
 const Statistics& Proxy::statistics() const noexcept { return state_->statistics; }
 const std::string& Proxy::failure() const noexcept { return state_->failure; }
-
-Result<void> check() {
-  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
-  return nft::probe(*socket);
-}
 
 }  // namespace skiff::proxy

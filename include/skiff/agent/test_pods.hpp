@@ -1,5 +1,5 @@
 // Short-lived pods with which `skiff status` and `skiff check` measure a node. They have a real
-// sandbox, container and network attachment, but no API object, so no NetworkPolicy selects them.
+// sandbox, container and network attachment, but no API object unless a CNI plugin may need one.
 // See docs/decisions/0068-measured-health.md.
 //
 // The kubelet serves these paths to those who may create and delete `nodes/proxy`:
@@ -27,13 +27,16 @@ namespace skiff::agent {
 struct TestPodInfo {
   std::string id;
   std::vector<netlink::IpAddress> addresses;  // none if the node has no pod network
-  // Why a CNI plugin did not attach it. Some accept only pods that are in the API.
+  // Why a CNI plugin did not attach it.
   std::string cni_error;
   bool has_cni_plugin = false;                  // instead of the built-in network
   std::vector<netlink::IpAddress> dns_servers;  // the built-in ones
   std::string cluster_domain;
   std::vector<netlink::IpAddress> host_addresses;  // at which the node's ports are open
   bool has_service_proxy = false;
+  // The cluster IPs and the port of a Service for its kEchoPort, which only its own node serves.
+  std::vector<netlink::IpAddress> service_addresses;
+  std::uint16_t service_port = 0;
   // The request's `source`, from which the server sees the node connect, is not the node's own.
   bool behind_nat = false;
   std::string ca_pem;
@@ -41,6 +44,9 @@ struct TestPodInfo {
   api::Value to_value() const;
   static Result<TestPodInfo> parse(const api::Value& value);
 };
+
+inline constexpr const char* kTestPodNamespace = "kube-system";
+inline std::string test_pod_name(const std::string& id) { return "skiff-test-pod-" + id; }
 
 class TestPods final : public http::Handler {
  public:
@@ -53,6 +59,10 @@ class TestPods final : public http::Handler {
     std::function<TestPodInfo()> describe_node = [] { return TestPodInfo(); };
     // Tries what other pods need and a test pod does not. May be empty.
     std::function<Task<Result<void>>()> check_node;
+    // Called before a pod gets its addresses, once it has them, and after its removal. May be
+    // empty.
+    std::function<Task<void>(const TestPodInfo*)> on_create, on_attached;
+    std::function<Task<void>(std::string id)> on_removed;
     std::string apparmor;   // as in runtime::SecurityContext
     bool uses_cri = false;  // that runtime does not have the image, so the program is mounted
   };
@@ -67,6 +77,7 @@ class TestPods final : public http::Handler {
   Task<void> remove_expired();
   // After a crash, the kubelet removes them as orphans instead.
   Task<void> remove_pods();
+  bool contains(const std::string& id) const { return pods_.contains(id); }
 
   // The kubelet has authorized the request.
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
@@ -87,6 +98,7 @@ class TestPods final : public http::Handler {
   runtime::Runtime& runtime_;
   Options options_;
   std::map<std::string, Pod> pods_;  // by ID, which is the sandbox's pod UID
+  std::uint8_t next_service_ = 0;    // wraps around
   Signal added_;
 };
 

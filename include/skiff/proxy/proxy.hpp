@@ -81,6 +81,10 @@ class Proxy {
   // Sends the connections for those endpoints of the Service default/kubernetes that are keys of
   // `aliases` to other addresses of the same servers.
   void set_apiserver_aliases(std::map<netlink::IpAddress, netlink::IpAddress> aliases);
+  // Serves a Service that is not in the API, on this node only. A null `service` removes it.
+  void set_local_service(const std::string& name, api::Value service,
+                         std::vector<api::Value> slices);
+  bool is_idle() const noexcept;
   // Returns once every change seen so far is in the kernel (or was refused).
   Task<void> wait_idle();
 

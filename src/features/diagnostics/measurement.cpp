@@ -55,7 +55,7 @@ bool is_inconclusive(const Error& error) {
          error.code == Code::method_not_allowed || error.code == Code::too_many_requests;
 }
 
-// A CNI plugin can attach a pod that the API does not know, and then drop all its packets.
+// A CNI plugin applies its policies to test pods too.
 bool is_isolated(const agent::TestPodInfo& pod, std::span<const agent::ProbeResult> results) {
   return pod.has_cni_plugin && std::ranges::all_of(results, [](const agent::ProbeResult& result) {
            return result.outcome == agent::ProbeResult::Outcome::failed;
@@ -184,8 +184,8 @@ class GroupTest {
         pod_id == node.first_pod->id && is_isolated(*node.first_pod, *results)) {
       found_[index].push_back({Measurement::Outcome::unknown,
                                "the pod network of node " + node.name +
-                                   " passes no traffic of test pods: it is down, or its CNI plugin "
-                                   "blocks pods that are not in the API, as Cilium does"});
+                                   " passes no traffic of test pods: it is down, or a policy "
+                                   "blocks pods with the label app=skiff-test-pod in kube-system"});
       // Leaves the node out of the probes between nodes.
       node.first_pod->addresses.clear();
       if (node.second_pod) node.second_pod->addresses.clear();

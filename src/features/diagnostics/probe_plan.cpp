@@ -28,6 +28,9 @@ TargetText text_of(Target target) {
       return {"pods on other nodes",
               "check each node's --node-ip, and that firewalls and the network between the nodes "
               "pass pod traffic; see docs/guides/networking.md"};
+    case Target::services:
+      return {"Services",
+              "check that node's log, and its firewall and routing rules for the Service CIDR"};
     case Target::api_server:
       return {"the API server",
               "check that node's firewall, and that it reaches the addresses in skiff kubectl get "
@@ -79,6 +82,8 @@ class PlanBuilder {
     if (!node_.second_pod) return;
     for (const netlink::IpAddress& address : node_.second_pod->addresses)
       add_echo(Target::local_pods, address, address.to_string());
+    for (const netlink::IpAddress& address : node_.second_pod->service_addresses)
+      add_echo(Target::services, address, "", node_.second_pod->service_port);
   }
 
   void add_remote_pods(std::span<const TestedNode> group) {
@@ -118,9 +123,10 @@ class PlanBuilder {
   }
 
  private:
-  void add_echo(Target target, const netlink::IpAddress& address, const std::string& name) {
-    add(target, {agent::Probe::Kind::tcp_echo, address, agent::kEchoPort}, name);
-    add(target, {agent::Probe::Kind::udp_echo, address, agent::kEchoPort}, name);
+  void add_echo(Target target, const netlink::IpAddress& address, const std::string& name,
+                std::uint16_t port = agent::kEchoPort) {
+    add(target, {agent::Probe::Kind::tcp_echo, address, port}, name);
+    add(target, {agent::Probe::Kind::udp_echo, address, port}, name);
   }
 
   void add(Target target, const agent::Probe& probe, std::string name = "") {
@@ -196,7 +202,7 @@ std::vector<Measurement> summarize_probes(const std::string& node, const ProbePl
                                  target == Target::local_pods ? "its pods" : text.name,
                                  join(failures.subjects, ", "), failures.first_error),
                      "check firewalls and routing rules for traffic from that node to the pod "
-                     "CIDR; probes, Ingresses and webhooks need it"});
+                     "and Service CIDRs; probes, Ingresses and pods with hostNetwork need it"});
       continue;
     }
     const bool mtu = failures.only_large_packets;

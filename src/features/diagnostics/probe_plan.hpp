@@ -31,7 +31,7 @@ struct ApiAddresses {
 };
 
 struct ProbePlan {
-  enum class Target : std::uint8_t { local_pods, remote_pods, api_server, dns, ingress };
+  enum class Target : std::uint8_t { local_pods, remote_pods, services, api_server, dns, ingress };
   struct Subject {
     Target target;
     std::string name;  // "node b", "10.43.0.10:53"

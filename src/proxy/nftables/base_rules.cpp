@@ -221,4 +221,9 @@ void write_base_rules(nft::Batch& batch, const Options& options, const IpHeader&
   write_guards(batch, options, ip);
 }
 
+Result<void> check() {
+  SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
+  return nft::probe(*socket);
+}
+
 }  // namespace skiff::proxy
