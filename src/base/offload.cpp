@@ -1,10 +1,6 @@
 #include "skiff/base/offload.hpp"
 
-#include <sys/mman.h>
-
-#include <boost/context/fiber.hpp>
-
-#include "fiber_annotations.hpp"
+#include "fiber.hpp"
 #include "skiff/base/memory.hpp"
 #include "skiff/base/scope_exit.hpp"
 #include "skiff/base/step_limit.hpp"
@@ -14,127 +10,42 @@ namespace skiff {
 namespace {
 
 constexpr std::size_t kMiB = std::size_t{1} << 20U;
-constexpr std::size_t kStackBytes = 4 * kMiB;  // documents nest up to 1,000 levels
-constexpr std::size_t kGuardBytes = kMiB;
 constexpr std::size_t kMaxDocumentBytes = 128 * kMiB;
 constexpr std::size_t kMinStepBytes = kMiB / 2;  // ordinary requests work however short memory is
-
-namespace context = boost::context;
-
-// A StackAllocator of Boost.Context. Its own has a guard of one page, which a library that was
-// compiled without stack clash protection can skip.
-struct GuardedStack {
-  static context::stack_context allocate() {
-    void* memory = ::mmap(nullptr, kGuardBytes + kStackBytes, PROT_NONE,
-                          MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK, -1, 0);
-    if (memory == MAP_FAILED) throw std::bad_alloc();
-    char* bottom = static_cast<char*>(memory) + kGuardBytes;
-    const context::stack_context stack{kStackBytes, bottom + kStackBytes};
-    if (::mprotect(bottom, kStackBytes, PROT_READ | PROT_WRITE) == 0) return stack;
-    deallocate(stack);
-    throw std::bad_alloc();
-  }
-  static void deallocate(const context::stack_context& stack) noexcept {
-    ::munmap(static_cast<char*>(stack.sp) - kStackBytes - kGuardBytes, kGuardBytes + kStackBytes);
-  }
-};
 
 // A thread, and a fiber for the functions whose steps it runs.
 class Worker {
  public:
-  explicit Worker(OffloadPool::Pause pause)
-      : thread_(pause ? 0 : 1),
-        pause_(std::move(pause)),
-        stack_(GuardedStack::allocate()),
-        fiber_(std::allocator_arg, context::preallocated(stack_.sp, stack_.size, stack_),
-               GuardedStack(), std::bind_front(&Worker::run_functions, this)) {}
-  // Without a function, the fiber returns.
-  ~Worker() {
-    if (!function_) resume();
+  explicit Worker(OffloadPool::Pause pause) : thread_(pause ? 0 : 1), pause_(std::move(pause)) {}
+
+  Task<Result<void>> run(std::string flow, std::function<Result<void>()> function) {
+    Result<void> result;
+    fiber_.flow = std::move(flow);
+    fiber_.assign([&] { result = function(); });
+    while (fiber_.resume()) {
+      // The function is always resumed, even after a cancellation, so that its stack unwinds.
+      try {
+        if (pause_) co_await pause_();
+        Task<void> running_step = thread_.run(std::bind_front(&Worker::run_step, this));
+        co_await std::move(running_step);
+      } catch (...) {
+        fiber_.fail_step(std::current_exception());
+      }
+    }
+    if (const std::exception_ptr error = fiber_.take_error()) std::rethrow_exception(error);
+    co_return result;
   }
-  Worker(const Worker&) = delete;
-  Worker& operator=(const Worker&) = delete;
-
-  Task<Result<void>> run(std::function<Result<void>()> function);
-  // Called on the fiber; returns when `step` has run on the thread.
-  void suspend(std::function<void()> step);
-
-  static inline thread_local Worker* running = nullptr;  // NOLINT: whose fiber this thread is on
-  std::string flow;                                      // of the function that it runs
 
  private:
-  context::fiber run_functions(context::fiber&& loop);
-  void resume();
-  void switch_to_loop();
+  void run_step() {
+    const WatchedStep watched(fiber_.step_output());
+    fiber_.run_step();
+  }
 
   BlockingPool thread_;
   OffloadPool::Pause pause_;
-  [[no_unique_address]] FiberAnnotations annotations_;
-  std::function<Result<void>()> function_;
-  std::function<void()> step_;  // empty once the function has returned
-  Result<void> result_;
-  std::exception_ptr error_;
-  context::stack_context stack_;  // owned by fiber_
-  context::fiber loop_;           // valid on the fiber
-  context::fiber fiber_;          // valid on the loop
+  Fiber fiber_;
 };
-
-context::fiber Worker::run_functions(context::fiber&& loop) {
-  annotations_.entered_fiber();
-  loop_ = std::move(loop);
-  while (function_) {
-    try {
-      result_ = function_();
-    } catch (const context::detail::forced_unwind&) {
-      throw;  // how Boost.Context destroys a suspended fiber
-    } catch (...) {
-      error_ = std::current_exception();
-    }
-    switch_to_loop();
-  }
-  annotations_.leaving_fiber(true);
-  return std::move(loop_);
-}
-
-void Worker::resume() {
-  step_ = nullptr;
-  running = this;
-  annotations_.leaving_loop(static_cast<char*>(stack_.sp) - stack_.size, stack_.size);
-  fiber_ = std::move(fiber_).resume();
-  annotations_.entered_loop();
-  running = nullptr;
-}
-
-void Worker::switch_to_loop() {
-  annotations_.leaving_fiber(false);
-  loop_ = std::move(loop_).resume();
-  annotations_.entered_fiber();
-}
-
-void Worker::suspend(std::function<void()> step) {
-  step_ = std::move(step);
-  switch_to_loop();
-  if (error_) std::rethrow_exception(std::exchange(error_, nullptr));
-}
-
-Task<Result<void>> Worker::run(std::function<Result<void>()> function) {
-  function_ = std::move(function);
-  resume();
-  while (step_) {
-    // The function is always resumed, even after a cancellation, so that its stack unwinds.
-    try {
-      if (pause_) co_await pause_();
-      Task<void> running_step = thread_.run(std::move(step_));
-      co_await std::move(running_step);
-    } catch (...) {
-      error_ = std::current_exception();
-    }
-    resume();
-  }
-  function_ = nullptr;
-  if (error_) std::rethrow_exception(std::exchange(error_, nullptr));
-  co_return std::move(result_);
-}
 
 thread_local OffloadPool::State* offload_pool = nullptr;  // NOLINT: Env has no access to it
 thread_local bool in_step = false;                        // NOLINT
@@ -229,8 +140,7 @@ Task<Result<void>> run_offloading(std::string flow, std::function<Result<void>()
     ticket.worker = std::move(ticket.pool.idle.back());
     ticket.pool.idle.pop_back();
   }
-  ticket.worker->flow = std::move(flow);
-  Task<Result<void>> running = ticket.worker->run(std::move(function));
+  Task<Result<void>> running = ticket.worker->run(std::move(flow), std::move(function));
   co_return co_await std::move(running);
 }
 
@@ -264,23 +174,23 @@ Result<void> offload_step(StepOutput output, Result<void> (*call)(void*), void* 
       timed_out = true;
     }
   };
-  if (Worker::running == nullptr) {
+  if (Fiber::running == nullptr) {
     run();
   } else {
-    Worker::running->suspend([&run, output] {
+    const auto run_on_worker = [&run] {
       on_worker = true;
       const ScopeExit leave([] { on_worker = false; });
-      const WatchedStep watched(output);
       run();
-    });
+    };
+    Fiber::running->suspend(run_on_worker, output);
   }
   if (!timed_out) return result;
   log::warn("watchdog", "ended a request that used too much CPU time",
-            {{"user", Worker::running->flow}});
+            {{"user", Fiber::running->flow}});
   return Error{Code::too_large, fmt::format("the request needs too much CPU time; {}", remedy)};
 }
 
 bool is_on_worker() noexcept { return on_worker; }
-bool is_offloading() noexcept { return Worker::running != nullptr; }
+bool is_offloading() noexcept { return Fiber::running != nullptr; }
 
 }  // namespace skiff

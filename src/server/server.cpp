@@ -190,11 +190,9 @@ class Server {
   Result<void> check_cluster_range() const {
     for (const Prefix& range : addresses_.cluster.list) {
       const bool v6 = range.address.v6;
-      const bool valid = range.length >= 8 && range.length <= (v6 ? 126 : 30);
-      if (valid || !runs_network()) continue;
-      return Error{Code::bad_request,
-                   "--cluster-cidr " + range.to_string() + ": expected a prefix from /8 to " +
-                       (v6 ? "/126, such as fd00:42::/56" : "/30, such as 10.42.0.0/16")};
+      if ((range.length >= 8 && range.length <= (v6 ? 126 : 30)) || !runs_network()) continue;
+      return bad_request("--cluster-cidr " + range.to_string() + ": expected a prefix from /8 to " +
+                         (v6 ? "/126, such as fd00:42::/56" : "/30, such as 10.42.0.0/16"));
     }
     return {};
   }
@@ -207,6 +205,7 @@ class Server {
     o.format_rejection = apiserver::ApiServer::format_rejection;
     o.name = "apiserver";
     SKIFF_TRY(http::ConnectionThreads threads, connection_threads());
+    SKIFF_TRY(batch_pool_, write_threads(api_env_.executor));
     https_ =
         std::make_unique<http::ThreadedServer>(api_env_, mux_, std::move(o), std::move(threads));
     SKIFF_CHECK(https_->listen());
@@ -581,6 +580,7 @@ class Server {
   std::unique_ptr<ClusterApi> cluster_api_;
   std::unique_ptr<membership::SharedTokens> shared_tokens_;
   Mux mux_;
+  std::unique_ptr<BatchPool> batch_pool_;
   std::unique_ptr<http::ThreadedServer> https_;
   std::unique_ptr<AggregatedClient> node_client_;
   std::unique_ptr<FailoverClient> failover_;  // null unless the datastore is shared

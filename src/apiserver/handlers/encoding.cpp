@@ -4,6 +4,7 @@
 #include "serializer/protobuf.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/base/offload.hpp"
+#include "skiff/base/offload_batch.hpp"
 #include "skiff/registry/tenant.hpp"
 
 namespace skiff::apiserver {
@@ -18,6 +19,13 @@ Task<Result<void>> run_step(const Context* c, bool large, StepOutput output,
   Task<Result<void>> running =
       run_offloading(registry::tenant_of(c->user->name), std::move(limited));
   co_return co_await std::move(running);
+}
+
+Task<Result<void>> run_batched_step(std::function<Result<void>()> step) {
+  Result<void> result;
+  Task<void> running = run_batched(1, [&](std::size_t) { result = offload(std::ref(step)); });
+  co_await std::move(running);
+  co_return result;
 }
 
 // `bytes`: the size of the stored objects in `source`.
@@ -46,7 +54,11 @@ Task<Result<http::Buffers>> encode_objects(const Context* c, ResponseFormat form
 }  // namespace
 
 Task<Result<void>> process_body(const Context* c, std::function<Result<void>()> step) {
-  return run_step(c, is_large_body(c->request.body), StepOutput::document, std::move(step));
+  constexpr std::size_t kMinBatchedBytes = 1536;
+  const bool large = is_large_body(c->request.body);
+  if (!large && c->request.body.size() >= kMinBatchedBytes && should_batch(1))
+    return run_batched_step(std::move(step));
+  return run_step(c, large, StepOutput::document, std::move(step));
 }
 
 Task<Result<http::Buffers>> encode_response(const Context* c, ResponseFormat format,

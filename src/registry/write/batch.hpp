@@ -27,7 +27,9 @@ struct PendingWrite {
   Value original;
   // The store's revision before the last attempt, if that attempt used dynamic admission.
   std::optional<Revision> admitted_at;
-  Revision charged_pod = 0;  // see Plan
+  Revision charged_pod = 0;                    // see Plan
+  std::size_t work_bytes = 0;                  // from measure_round()
+  std::optional<Result<void>> batched_result;  // from plan_batched(), until prepare() takes it
   Plan plan;
   std::string key;                               // of the planned object
   std::optional<Result<ItemPtr>> commit_result;  // of the commit, or of a failed step before it
@@ -54,6 +56,11 @@ using BatchPtr = std::shared_ptr<Batch>;
 // prepare.cpp
 
 bool needs_external_admission(const Core& core, const Write& write);
+// Estimates the work of the selected jobs. Returns whether to call plan_batched().
+bool measure_round(Batch& batch);
+// Plans the selected jobs of ordinary size together, with their pure steps on other threads.
+// prepare() then only completes their admission.
+Task<void> plan_batched(Batch* batch);
 // Drafts, admits and validates the job's write into job->plan. `keys` are those of batch->locks,
 // which are released while webhooks are called.
 Task<Result<void>> prepare(Batch* batch, PendingWrite* job, const std::vector<std::string>* keys);

@@ -1,7 +1,9 @@
 // Plans one attempt of a write, with dynamic admission where it applies.
 #include "read/custom_versions.hpp"
 #include "skiff/api/views/admission.hpp"
+#include "skiff/base/contain.hpp"
 #include "skiff/base/offload.hpp"
+#include "skiff/base/offload_batch.hpp"
 #include "skiff/registry/tenant.hpp"
 #include "storage/conversion.hpp"
 #include "storage/keys.hpp"
@@ -63,6 +65,9 @@ Task<Result<void>> resume_validation(Core* core, const Write* write, const Write
 }
 
 constexpr std::size_t kLargeWriteBytes = 128 * 1024;
+
+// Smaller writes take less time than handing their steps to another thread.
+constexpr std::size_t kMinBatchedBytes = 4096;
 
 // Estimates the memory of the documents that a write works on, in bytes. Some small requests can
 // cause much work, such as custom resources with defaults and CEL rules; they count as large.
@@ -130,13 +135,15 @@ Task<Result<void>> prepare_with_admission(Core* core, Write* write, const WriteC
   co_return Result<void>();
 }
 
-Task<Result<void>> prepare_write(Core* core, Write* write, const WriteContext* context,
-                                 Plan* plan) {
-  const std::size_t bytes = size_of_work(*core, *write);
-  if (bytes >= kLargeWriteBytes) {
+Task<Result<void>> prepare_write(Core* core, PendingWrite* job, const WriteContext* context) {
+  Write* write = &job->write;
+  Plan* plan = &job->plan;
+  if (job->batched_result) {
+    SKIFF_CO_CHECK(Result<void>(*std::exchange(job->batched_result, std::nullopt)));
+  } else if (job->work_bytes >= kLargeWriteBytes) {
     SKIFF_CO_CHECK(co_await offload_phases(Phase::both, core, write, context, plan));
   } else {
-    if (core->work.add(bytes)) co_await yield();
+    if (core->work.add(job->work_bytes)) co_await yield();
     SKIFF_CO_CHECK(run_phases(Phase::both, *core, *write, *context, *plan));
   }
   if (plan->validation.suspended) {
@@ -162,6 +169,22 @@ Result<void> use_current_definition(Core& core, Target& target, Plan& plan) {
 
 Task<Result<void>> fail_to_prepare(Error error) { co_return error; }
 
+void begin_attempt(const Core& core, PendingWrite& job) {
+  job.plan.charged_pod = job.charged_pod;
+  job.admitted_at.reset();
+  if (core.options.shared && job.write.type != Write::Type::patch) job.original = job.write.object;
+}
+
+// Deletions and requests such as a Binding have no steps that are worth it. Other writes of custom
+// resources count as large.
+bool is_batchable(const Core& core, const PendingWrite& job) {
+  const Write& write = job.write;
+  const bool is_request = write.type == Write::Type::create && !write.target.subresource.empty();
+  return job.stage == PendingWrite::Stage::selected && write.type != Write::Type::remove &&
+         !is_request && job.work_bytes >= kMinBatchedBytes && job.work_bytes < kLargeWriteBytes &&
+         !needs_external_admission(core, write);
+}
+
 }  // namespace
 
 bool needs_external_admission(const Core& core, const Write& write) {
@@ -171,22 +194,43 @@ bool needs_external_admission(const Core& core, const Write& write) {
          (may_turn_into_create(write) && core.chain.has_hooks(Operation::create, write.target));
 }
 
+bool measure_round(Batch& batch) {
+  std::size_t batchable = 0;
+  for (PendingWrite& job : batch.jobs) {
+    if (job.stage != PendingWrite::Stage::selected) continue;
+    job.work_bytes = size_of_work(*batch.core, job.write);
+    if (is_batchable(*batch.core, job)) ++batchable;
+  }
+  return !batch.context.bootstrap && should_batch(batchable);
+}
+
+Task<void> plan_batched(Batch* batch) {
+  return run_batched(batch->jobs.size(), [batch](std::size_t index) {
+    Core& core = *batch->core;
+    PendingWrite& job = batch->jobs[index];
+    if (!is_batchable(core, job)) return;
+    try {
+      begin_attempt(core, job);
+      job.batched_result.emplace(
+          run_phases(Phase::both, core, job.write, batch->context, job.plan));
+    } catch (const std::exception&) {
+      job.batched_result.emplace(
+          contain_exception(core.env, "registry", job.write.target.resource->plural));
+    }
+  });
+}
+
 // Not a coroutine itself: every write passes here, and a frame is an allocation.
 Task<Result<void>> prepare(Batch* batch, PendingWrite* job, const std::vector<std::string>* keys) {
   Core* core = batch->core;
   Write& write = job->write;
-  job->plan.charged_pod = job->charged_pod;
-  job->admitted_at.reset();
-  if (core->options.shared) {
-    if (write.type != Write::Type::patch) job->original = write.object;
-    if (write.target.resource->custom) {
-      const Result<void> found = use_current_definition(*core, write.target, job->plan);
-      if (!found) return fail_to_prepare(found.error());
-    }
+  if (job->batched_result) return prepare_write(core, job, &batch->context);
+  begin_attempt(*core, *job);
+  if (core->options.shared && write.target.resource->custom) {
+    const Result<void> found = use_current_definition(*core, write.target, job->plan);
+    if (!found) return fail_to_prepare(found.error());
   }
-  if (!needs_external_admission(*core, write)) {
-    return prepare_write(core, &write, &batch->context, &job->plan);
-  }
+  if (!needs_external_admission(*core, write)) return prepare_write(core, job, &batch->context);
   job->admitted_at = core->store.revision();
   return prepare_with_admission(core, &write, &batch->context, &job->plan, &batch->locks, keys);
 }

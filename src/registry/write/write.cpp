@@ -314,6 +314,7 @@ Task<void> run_batch(BatchPtr batch) {
     if (needs_preparation(*batch)) co_await prepare_admission(batch.get());
     const std::vector<std::string> keys = select_round(*batch);
     if (!keys.empty()) batch->locks = co_await core->locks.lock_all(keys);
+    if (measure_round(*batch)) co_await plan_batched(batch.get());
     for (PendingWrite& job : batch->jobs) {
       if (job.stage != Stage::selected) continue;
       Result<void> ready;

@@ -13,6 +13,7 @@
 #include "skiff/agent/identity.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/offload.hpp"
+#include "skiff/base/offload_batch.hpp"
 #include "skiff/membership/certificates.hpp"
 #include "skiff/runtime/images.hpp"
 
@@ -134,6 +135,7 @@ class SimCluster {
   metrics::Registry metrics;
   BlockingPool blocking{0};
   OffloadPool offload{2, [this] { return timeline.clock().sleep_for(1ms); }};
+  BatchPool batches{io.get_executor(), 0, 2};
   Env env;
   Monitor monitor;
   const std::string directory;
