@@ -25,7 +25,7 @@ void SharedParts::remember(std::string_view json, std::size_t at, std::size_t si
   const bool fits = bytes_ - part.text.size() + size <= kMaxBytes;
   // If it does not fit, emptying the slot makes room for later parts.
   Part next;
-  if (fits) next = {std::string(json.substr(at, size)), share_object(object)};
+  if (fits) next = {std::string(json.substr(at, size)), share(object)};
   bytes_ = bytes_ - part.text.size() + next.text.size();
   part.text.swap(next.text);  // assignment could keep the capacity of a longer text
   part.value.swap(next.value);

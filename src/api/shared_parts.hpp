@@ -7,14 +7,9 @@
 #include <string_view>
 #include <vector>
 
-#include "skiff/api/value.hpp"
+#include "skiff/api/sharing.hpp"
 
 namespace skiff::api {
-
-// Returns another owner of the members of `object`, without copying them. Neither value may be
-// modified afterwards, at any depth. Copies of them are deep as usual, and any thread may destroy
-// them.
-Value share_object(const Value& object);
 
 // A small cache of recently parsed JSON objects. A part of a document is looked up by the text
 // around its opening brace, and is found only if all of its text is equal. Not thread-safe.
@@ -38,9 +33,8 @@ class SharedParts {
   std::size_t bytes_ = 0;  // the total size of the texts
 };
 
-// Like parse_json() without limits. Only the members of the root and of its "metadata" may be added
-// or removed afterwards, because everything else may be shared with other documents. For that
-// reason it also leaves out members that are null, which drop_null_fields() could not do later.
+// Like parse_json() without limits. All but the root and its "metadata" may be shared with other
+// documents. It leaves out members that are null, because drop_null_fields() would end the sharing.
 Result<Value> parse_json_shared(std::string_view json, SharedParts& parts);
 
 }  // namespace skiff::api

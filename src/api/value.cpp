@@ -6,7 +6,7 @@
 #include <cmath>
 #include <set>
 
-#include "shared_parts.hpp"
+#include "skiff/api/sharing.hpp"
 #include "skiff/base/step_limit.hpp"
 
 namespace skiff::api {
@@ -41,7 +41,8 @@ bool same_name(std::string_view a, std::string_view b) noexcept {
 
 }  // namespace
 
-static Value add_owner(const Value& object);
+static Value add_owner(const Value& value);
+static bool has_owners(const Value& value);
 
 // Concurrent readers may each build the index; the first to finish publishes it. Only non-const
 // operations, which have exclusive access, change or delete a published index.
@@ -103,16 +104,43 @@ struct Value::Members {
     scans.store(0, std::memory_order_relaxed);
   }
 
-  static Value share(const Value& object) {
-    SKIFF_ASSERT(object.is_object(), "only objects can be shared");
-    object.data_.object->other_owners.fetch_add(1, std::memory_order_relaxed);
-    Value owner;
-    owner.data_.object = object.data_.object;
-    owner.type_ = Type::object;
-    return owner;
+  // Charges no StepLimit: the result is never larger than its source, and find() must not throw.
+  static Value sharing_copy(const Value& value) {
+    Value out;
+    if (value.is_string()) {
+      out.data_.string = new std::string(*value.data_.string);
+    } else if (value.is_array()) {
+      auto items = std::make_unique<std::vector<Value>>();
+      items->reserve(value.size());
+      for (const Value& item : value.items()) items->push_back(sharing_copy(item));
+      out.data_.array = items.release();
+    } else {
+      if (value.is_object())
+        value.data_.object->other_owners.fetch_add(1, std::memory_order_relaxed);
+      out.data_ = value.data_;
+    }
+    out.type_ = value.type_;
+    return out;
   }
-  // Sharing is private to this module, so it is not a member of Value.
-  friend Value add_owner(const Value& object) { return share(object); }
+  static bool has_other_owners(const Value& value) noexcept {
+    return value.is_object() &&
+           value.data_.object->other_owners.load(std::memory_order_acquire) != 0;
+  }
+  // Most users of Value must not share it, so these are not its members.
+  friend Value add_owner(const Value& value) { return sharing_copy(value); }
+  friend bool has_owners(const Value& value) { return has_other_owners(value); }
+
+  // Must precede every non-const access to the members of an object.
+  static void unshare(Value& value) {
+    if (!has_other_owners(value)) return;
+    std::vector<Member> members;
+    members.reserve(value.size());
+    for (const Member& m : value.members()) members.push_back({m.name, sharing_copy(m.value)});
+    Value own;
+    own.data_.object = new Members(std::move(members));
+    own.type_ = Type::object;
+    value.swap(own);
+  }
 
   // Gives up the caller's ownership if there is another owner. Otherwise the caller must delete it.
   bool release_if_shared() noexcept {
@@ -128,7 +156,15 @@ struct Value::Members {
   std::atomic<unsigned> other_owners = 0;
 };
 
-Value share_object(const Value& object) { return add_owner(object); }
+Value share(const Value& value) { return add_owner(value); }
+bool is_shared(const Value& value) noexcept { return has_owners(value); }
+
+Value next_version(const Value& root) {
+  Value next = share(root);
+  if (Value* metadata = next.find("metadata"); metadata && metadata->is_object())
+    metadata->mutable_members();
+  return next;
+}
 
 Value::Value(std::string_view s) : Value() {
   StepLimit::charge(own_bytes(s));
@@ -286,8 +322,7 @@ std::span<const Member> Value::members() const noexcept {
 std::vector<Member>& Value::mutable_members() {
   if (is_null()) *this = object();
   SKIFF_ENSURE(is_object(), "members of a value that is not an object");
-  SKIFF_ASSERT(data_.object->other_owners.load(std::memory_order_relaxed) == 0,
-               "a shared object must not be modified");
+  Members::unshare(*this);
   data_.object->drop_index();
   return data_.object->list;
 }
@@ -298,6 +333,7 @@ const Value* Value::find(std::string_view key) const noexcept {
 }
 
 Value* Value::find(std::string_view key) noexcept {
+  Members::unshare(*this);
   return const_cast<Value*>(std::as_const(*this).find(key));
 }
 

@@ -111,6 +111,28 @@ class Operations {
     });
   }
 
+  // The number of allocations must not depend on the size of the spec.
+  void status_patches(int containers) {
+    add("patch-status-of-" + std::to_string(containers) + "-containers", [&](int i) {
+      Value pod = object("pod", "a", i);
+      const Value first = pod["spec"]["containers"].items().front();
+      auto& list = pod.member("spec").member("containers").mutable_items();
+      list.clear();
+      for (int n = 0; n < containers; ++n)
+        list.emplace_back(first).set("name", fmt::format("c{}", n));
+      create(kPods, pod);
+      // As an informer does.
+      cached_ = cluster_
+                    .run(cluster_.client().get(
+                        client::resources::kPods.at("default", "a-" + std::to_string(i))))
+                    .value();
+      cached_->root();
+      return write("PATCH", pod_path(i) + "/status",
+                   api::parse_yaml("status: {phase: Running}").value(),
+                   "application/strategic-merge-patch+json");
+    });
+  }
+
   void watch_events() {
     std::deque<Sink> watchers(kWatchers);
     TaskGroup group(cluster_.env().executor);
@@ -196,12 +218,14 @@ class Operations {
 
   Costs& costs_;
   test::Cluster cluster_;
+  api::ObjectPtr cached_;
 };
 
 }  // namespace
 
 void measure_api(Costs& costs) {
   Operations(costs).requests();
+  for (const int containers : {2, 20}) Operations(costs).status_patches(containers);
   Operations(costs).watch_events();
   Operations(costs).scheduling();
 }

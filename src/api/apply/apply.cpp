@@ -101,7 +101,7 @@ void take_ownership(Manager manager, std::string_view now, Changes& changes, Man
     if (!difference) continue;
     managers[i].fields.subtract_trees(difference->changed);
     managers[i].fields.subtract(difference->removed);
-    if (managers[i].fields.empty()) continue;
+    if (managers[i].fields.empty() && managers[i].unparsed_fields.empty()) continue;
     if (kept != i) managers[kept] = std::move(managers[i]);
     ++kept;
   }
@@ -117,6 +117,22 @@ void take_ownership(Manager manager, std::string_view now, Changes& changes, Man
     managers.push_back(std::move(manager));
   }
   cap_updaters(managers);
+}
+
+// Reads the stored entries for an update. If only the status changes, those that own no part of it
+// are not parsed.
+Result<Managers> managers_for_update(const FieldWrite& write, std::string_view managed_fields,
+                                     const Difference& difference) {
+  const auto only_status = [](const FieldSet& set) {
+    return set.nodes().size() == (set.find("f:status") ? 1U : 0U);
+  };
+  if (!only_status(difference.changed) || !only_status(difference.removed))
+    return read_managers(managed_fields);
+  const Manager writer = manager_of(write, false);
+  return read_managers(managed_fields, [&](const Manager& m) {
+    return m.api_version != write.api_version || m.same_as(writer) ||
+           m.unparsed_fields.find(R"("f:status")") != std::string_view::npos;
+  });
 }
 
 // Upstream treats `[]` and `[{}]` as a request to reset managedFields.
@@ -147,8 +163,9 @@ std::optional<std::string> track_fields(const FieldWrite& write, const Value* li
   const Value empty_object = Value::object();
   Changes changes(write, live ? *live : empty_object, doc);
   if (!managers) {
-    if (live && changes.difference_in(write.api_version)->empty()) return std::nullopt;
-    Result<Managers> before = read_managers(managed_fields);
+    const Difference& difference = *changes.difference_in(write.api_version);
+    if (live && difference.empty()) return std::nullopt;
+    Result<Managers> before = managers_for_update(write, managed_fields, difference);
     managers = before ? std::move(*before) : Managers();
   }
   take_ownership(manager_of(write, false), write.now, changes, *managers);

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <tuple>
 
+#include "skiff/api/json_skip.hpp"
 #include "skiff/api/views/meta.hpp"
 #include "skiff/base/step_limit.hpp"
 
@@ -57,6 +58,32 @@ Result<Managers> read_managers(std::string_view json) {
   return read_managers(list, true);
 }
 
+Result<Managers> read_managers(std::string_view json,
+                               const std::function<bool(const Manager&)>& needed) {
+  // Within a string, the quotes would be escaped.
+  constexpr std::string_view kKey = R"(,"fieldsV1":)";
+  std::string headers;
+  std::vector<std::string_view> fields;
+  std::size_t done = 0;
+  for (std::size_t at = json.find(kKey); at != json.npos; at = json.find(kKey, done)) {
+    headers += json.substr(done, at - done);
+    at += kKey.size();
+    done = skip_json_value(json, at);
+    fields.push_back(json.substr(at, done - at));
+  }
+  SKIFF_TRY(Managers out, read_managers(headers += json.substr(done)));
+  // cap_updaters() may merge any entry.
+  if (out.size() != fields.size() || out.size() >= kMaxUpdaters) return read_managers(json);
+  for (std::size_t i = 0; i < out.size(); ++i) {
+    out[i].unparsed_fields = fields[i];
+    if (fields[i].starts_with(R"({"f:)") && !needed(out[i])) continue;
+    SKIFF_TRY(const Value parsed, parse_json(fields[i], {.max_bytes = SIZE_MAX}));
+    SKIFF_TRY(out[i].fields, FieldSet::read(parsed, true));
+    out[i].unparsed_fields = {};
+  }
+  return out;
+}
+
 std::string write_managers(Managers managers) {
   if (managers.empty()) return {};
   std::stable_sort(managers.begin(), managers.end(), [](const Manager& a, const Manager& b) {
@@ -80,7 +107,8 @@ std::string write_managers(Managers managers) {
     add("time", m.time);
     add("fieldsType", "FieldsV1");
     out += ",\"fieldsV1\":";
-    m.fields.append_json(out);
+    out += m.unparsed_fields;
+    if (m.unparsed_fields.empty()) m.fields.append_json(out);
     add("subresource", m.subresource);
     out += '}';
   }

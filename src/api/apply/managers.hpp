@@ -1,6 +1,7 @@
 // Parses and encodes metadata.managedFields, which records the fields that each manager owns.
 #pragma once
 
+#include <functional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -16,6 +17,7 @@ struct Manager {
   std::string time;         // RFC 3339; may be ""
   std::string subresource;
   FieldSet fields;
+  std::string_view unparsed_fields;  // as JSON, instead of `fields`; see read_managers()
 
   // Updates in two API versions count as two managers; applies do not.
   bool same_as(const Manager& other) const noexcept {
@@ -29,6 +31,10 @@ using Managers = std::vector<Manager>;
 Result<Managers> read_managers(const Value& managed_fields, bool canonical);
 // The same from its JSON; "" is an empty list.
 Result<Managers> read_managers(std::string_view json);
+// The same, for an update. Entries that are not `needed` may keep their unparsed_fields, which
+// point into `json`.
+Result<Managers> read_managers(std::string_view json,
+                               const std::function<bool(const Manager&)>& needed);
 // Returns JSON, or "" if there are no managers. Sorted as upstream: appliers first, then by time of
 // last write.
 std::string write_managers(Managers managers);

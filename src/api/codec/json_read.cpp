@@ -167,7 +167,7 @@ bool Builder::close() {
   const Frame frame = frames_.back();
   frames_.pop_back();
   if (!frame.is_object) return add(Value::array(take_from(values_, frame.start)));
-  if (frame.known != nullptr) return add(share_object(frame.known->value));
+  if (frame.known != nullptr) return add(share(frame.known->value));
   if (members_.size() - frame.start > kLinearDuplicates) drop_duplicates(frame.start);
   if (sharing_.parts != nullptr) {
     const auto first = members_.begin() + static_cast<std::ptrdiff_t>(frame.start);

@@ -7,6 +7,7 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/api/emulation.hpp"
 #include "skiff/api/quantity.hpp"
+#include "skiff/api/sharing.hpp"
 
 namespace skiff::api {
 namespace {
@@ -57,6 +58,7 @@ void default_nested_objects(const Field& f, Value& v) {
 }
 
 void default_object(const Type& type, Value& object) {
+  if (is_shared(object)) return;  // with the stored object, which has its defaults
   for (const Field& f : type.fields)
     if (!f.default_json.empty()) default_field(type, object, f.name, Value());
   const auto& hooks = tables().hooks;

@@ -5,6 +5,7 @@
 
 #include "defaults/defaults.hpp"
 #include "skiff/api/quantity.hpp"
+#include "skiff/api/sharing.hpp"
 
 namespace skiff::api {
 namespace {
@@ -20,7 +21,7 @@ struct Aligner {
   bool changed = false;
 
   void object(const Type& type, Value& doc, const Value& reference) {
-    if (!doc.is_object() || !reference.is_object()) return;
+    if (!doc.is_object() || !reference.is_object() || is_same_object(doc, reference)) return;
     for (const Field& f : type.fields) {
       Value* ours = doc.find(f.name);
       const Value* theirs = reference.find(f.name);

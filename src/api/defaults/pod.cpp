@@ -6,6 +6,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
+#include "skiff/api/sharing.hpp"
 
 namespace skiff::api {
 namespace {
@@ -98,7 +99,8 @@ void default_pod_requests(const Type& type, Editor<corev1::PodSpec> spec) {
 }
 
 void default_pod(const Type& type, Value& pod) {
-  if (!corev1::Pod(pod).spec().is_set()) return;
+  if (const auto given = corev1::Pod(pod).spec(); !given.is_set() || is_shared(given.json()))
+    return;
   const Editor<corev1::PodSpec> spec = edit<corev1::Pod>(pod).spec();
   const Type& spec_type = *type.field("spec")->type;
   const Type& container_type = *spec_type.field("containers")->type;

@@ -4,6 +4,7 @@
 
 #include "member_index.hpp"
 #include "patch/strategic_directives.hpp"
+#include "skiff/api/sharing.hpp"
 #include "skiff/base/budget.hpp"
 
 namespace skiff::api {
@@ -410,7 +411,7 @@ Result<void> strategic_merge_patch(const Type& type, Value& doc, const Value& pa
   if (!patch.is_object() || !(doc.is_object() || doc.is_null())) {
     return Error{Code::bad_request, "invalid JSON document"};
   }
-  SKIFF_TRY(doc, strategic::merge_object(doc, patch, &type, true));
+  SKIFF_TRY(doc, strategic::merge_object(share(doc), patch, &type, true));
   return {};
 }
 

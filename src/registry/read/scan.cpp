@@ -1,47 +1,12 @@
 // Looks up fields in stored JSON without parsing it.
 #include "skiff/registry/scan.hpp"
 
+#include "skiff/api/json_skip.hpp"
 #include "skiff/api/value.hpp"
 
 namespace skiff::registry::scan {
-namespace {
 
-std::size_t skip_string(std::string_view json, std::size_t at) {
-  for (std::size_t i = at + 1; i < json.size();) {
-    const auto* quote =
-        static_cast<const char*>(std::memchr(json.data() + i, '"', json.size() - i));
-    if (!quote) return json.size();
-    const std::size_t end = static_cast<std::size_t>(quote - json.data());
-    std::size_t backslashes = 0;
-    while (json[end - 1 - backslashes] == '\\') ++backslashes;  // stops at the opening quote
-    if (backslashes % 2 == 0) return end + 1;
-    i = end + 1;
-  }
-  return json.size();
-}
-
-}  // namespace
-
-std::size_t skip(std::string_view json, std::size_t at) {
-  if (at >= json.size()) return json.size();
-  if (json[at] == '"') return skip_string(json, at);
-  if (json[at] != '{' && json[at] != '[') {
-    while (at < json.size() && json[at] != ',' && json[at] != '}' && json[at] != ']') ++at;
-    return at;
-  }
-  int depth = 0;
-  while (at < json.size()) {
-    const char c = json[at];
-    if (c == '"') {
-      at = skip_string(json, at);
-      continue;
-    }
-    ++at;
-    if (c == '{' || c == '[') ++depth;
-    if ((c == '}' || c == ']') && --depth == 0) return at;
-  }
-  return json.size();
-}
+std::size_t skip(std::string_view json, std::size_t at) { return api::skip_json_value(json, at); }
 
 std::string_view find(std::string_view json, std::span<const std::string_view> path) {
   std::string_view here = json;

@@ -62,9 +62,9 @@ std::pair<std::size_t, std::size_t> revision_at(std::string_view json) {
 
 }  // namespace
 
-Encoded encode(const Value& root, std::string_view managed_fields) {
+Encoded encode(const Value& root, std::string_view managed_fields, std::string_view spec) {
   Encoded out;
-  out.json.reserve(512 + managed_fields.size());
+  out.json.reserve(512 + managed_fields.size() + spec.size());
   const api::NullFields& nulls = api::NullFields::of(root);
   out.json += '{';
   for (const std::string_view name : kRootOrder) {
@@ -72,6 +72,9 @@ Encoded encode(const Value& root, std::string_view managed_fields) {
     if (name == "metadata") {
       append_name(out.json, name);
       append_metadata(out, value ? *value : root["metadata"], managed_fields);
+    } else if (name == "spec" && !spec.empty()) {
+      append_name(out.json, name);
+      out.json += spec;
     } else if (value) {
       append_name(out.json, name);
       nulls.append_value(out.json, name, *value);

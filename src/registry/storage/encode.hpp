@@ -16,8 +16,10 @@ struct Encoded {
 };
 
 // Any metadata.resourceVersion in `root` is left out in favor of the slot. `managed_fields` is
-// metadata.managedFields as JSON, or "".
-Encoded encode(const api::Value& root, std::string_view managed_fields = {});
+// metadata.managedFields as JSON, or "". `spec` is the encoding of that member, or "" if it is not
+// known.
+Encoded encode(const api::Value& root, std::string_view managed_fields = {},
+               std::string_view spec = {});
 
 // metadata.managedFields of a stored object as JSON; "" when there is none.
 std::string_view managed_fields_of(const store::Item& item);

@@ -10,12 +10,14 @@
 #include "skiff/api/equivalence.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/api/patch.hpp"
+#include "skiff/api/sharing.hpp"
 #include "skiff/base/budget.hpp"
 #include "skiff/base/memory.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/base/step_limit.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/registry/decode_request.hpp"
+#include "skiff/registry/scan.hpp"
 #include "skiff/wellknown/local_path_class.hpp"
 #include "storage/conversion.hpp"
 #include "storage/decode_offloaded.hpp"
@@ -285,8 +287,9 @@ Result<void> check_document(Call& call, const Value& doc, const Value* old) {
 }
 
 store::Op put_op(const api::Resource& resource, std::string key, const Value& doc,
-                 std::string_view managed_fields, std::optional<Revision> expect) {
-  Encoded encoded = encode(doc, managed_fields);
+                 std::string_view managed_fields, std::optional<Revision> expect,
+                 std::string_view spec) {
+  Encoded encoded = encode(doc, managed_fields, spec);
   store::Op op;
   op.key = std::move(key);
   op.value = std::move(encoded.json);
@@ -303,10 +306,14 @@ store::Op put_op(const api::Resource& resource, const store::Item& item, const V
 
 Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan) {
   store::Op op;
+  const bool same_spec = plan.replaces && plan.decoded &&
+                         api::is_same_object(plan.document["spec"], plan.decoded->root()["spec"]);
   SKIFF_CHECK(offload([&] {
+    const std::string_view spec = same_spec ? scan::find(plan.decoded->json(), {"spec"}) : "";
     // Later updates copy the document, so it must stay well below their limit.
     if (is_on_worker()) StepLimit::charge(plan.document.footprint() / 2 * (expect ? 3 : 4));
-    op = put_op(call.resource, std::move(key), plan.document, managed_fields_after(plan), expect);
+    op = put_op(call.resource, std::move(key), plan.document, managed_fields_after(plan), expect,
+                spec);
   }));
   if (MemoryMonitor::is_low() && !allowed_in_low_memory(call, op, plan)) return low_memory_error();
   plan.ops.push_back(std::move(op));

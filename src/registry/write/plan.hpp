@@ -25,7 +25,7 @@ struct Plan {
   // The existing object in the request's version, or null on create. Set before draft() if it needs
   // a conversion webhook.
   ItemPtr replaces;
-  ObjectPtr decoded;  // keeps the document of a large `replaces` from being parsed again
+  ObjectPtr decoded;  // keeps the document of `replaces` from being parsed again
   // The requested object, decoded and defaulted, in its storage version; after finish(), the object
   // to commit. A retry after a conflict starts from it.
   Value document;
@@ -127,7 +127,8 @@ Result<void> check_update_preconditions(const api::Resource& resource, const Val
 Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options, Plan& plan);
 
 store::Op put_op(const api::Resource& resource, std::string key, const Value& doc,
-                 std::string_view managed_fields, std::optional<Revision> expect);
+                 std::string_view managed_fields, std::optional<Revision> expect,
+                 std::string_view spec = {});
 // An internal update of `item` to `doc`, which assigns no field ownership.
 store::Op put_op(const api::Resource& resource, const store::Item& item, const Value& doc);
 store::Op erase_op(const api::Resource& resource, const store::Item& item, const Value& last);

@@ -3,6 +3,7 @@
 #include "core/errors.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/sharing.hpp"
 #include "skiff/base/seconds.hpp"
 #include "storage/corrupt_record.hpp"
 #include "storage/encode.hpp"
@@ -163,7 +164,8 @@ Result<void> finish_remove(Call& call, const Write& write, Plan& plan) {
         "propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress "
         "this warning");
   }
-  Value doc = object_of(plan.replaces)->root();
+  const ObjectPtr old = object_of(plan.replaces);
+  Value doc = api::next_version(old->root());
   if (doc.empty()) {
     plan.replaces = salvage_record(call.resource, *plan.replaces);
     doc = object_of(plan.replaces)->root();

@@ -7,6 +7,7 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/selector.hpp"
+#include "skiff/api/sharing.hpp"
 #include "storage/encode.hpp"
 #include "storage/keys.hpp"
 #include "write/plan.hpp"
@@ -155,7 +156,8 @@ Result<void> check_binding(api::corev1::Binding binding, Pod pod) {
 Result<void> finish_binding(Call& call, const Write&, Plan& plan) {
   const api::corev1::Binding binding(plan.document);
   const ItemPtr& item = plan.replaces;
-  Value doc = object_of(item)->root();
+  const ObjectPtr old = object_of(item);
+  Value doc = api::next_version(old->root());
   const auto pod = api::edit<Pod>(doc);
   SKIFF_CHECK(check_binding(binding, pod.view()));
   pod.spec().set_node_name(binding.target().name());

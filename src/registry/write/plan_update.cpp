@@ -9,6 +9,7 @@
 #include "skiff/api/helpers/pod.hpp"
 #include "skiff/api/null_fields.hpp"
 #include "skiff/api/patch.hpp"
+#include "skiff/api/sharing.hpp"
 #include "skiff/api/views/admission.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/registry/scan.hpp"
@@ -130,7 +131,7 @@ void preserve_all_except(Value& doc, const Value& old, std::string_view member) 
   Value result = Value::object();
   for (const api::Member& m : old.members()) {
     if (m.name != "metadata" && m.name != member) {
-      result.set(m.name, m.value);
+      result.set(m.name, m.name == "spec" ? api::share(m.value) : m.value);
     } else if (Value* given = doc.find(m.name)) {
       result.set(m.name, std::move(*given));
     }
@@ -286,6 +287,25 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
   return run_mutating_plugins(call, doc, &old->root());
 }
 
+bool is_builtin_status(const Target& target) {
+  return target.subresource == "status" && !target.resource->custom &&
+         !keys::converts(*target.resource);
+}
+
+// Decodes plan.document. If a status update repeats the stored spec, the document shares that, and
+// the later steps skip it.
+Result<void> decode_replacement(const Target& target, const api::Type& type,
+                                const WriteContext& context, const Write* patch, Plan& plan) {
+  Value& doc = plan.document;
+  if (!is_builtin_status(target)) return decode_document(target, type, doc, context, patch);
+  const Value& spec = plan.decoded->root()["spec"];
+  const bool repeats_spec = spec.is_object() && doc["spec"] == spec;
+  if (repeats_spec) doc.set("spec", Value::object());
+  SKIFF_CHECK(decode_document(target, type, doc, context, patch));
+  if (repeats_spec) doc.set("spec", api::share(spec));
+  return {};
+}
+
 // Some kinds do not allow an update without a precondition.
 Result<void> check_has_version(const Target& target, const Value& doc) {
   const api::Resource& served = *target.resource;
@@ -372,9 +392,10 @@ Result<void> draft_update(Core& core, Write& write, const WriteContext& context,
     return draft_create(core, write, context, plan);
   }
   plan.replaces = std::move(*item);
+  plan.decoded = object_of(plan.replaces);
   plan.document = std::move(write.object);
   const Value managed_fields = take_managed_fields(plan.document);
-  SKIFF_CHECK(decode_document(target, *type, plan.document, context));
+  SKIFF_CHECK(decode_replacement(target, *type, context, nullptr, plan));
   SKIFF_CHECK(check_has_version(target, plan.document));
   return draft_replacement(core, target, context, managed_fields, plan);
 }
@@ -418,7 +439,9 @@ Result<void> patch_document(const Target& target, const api::Type& type, const W
                             const Value& base, Plan& plan) {
   const api::Resource& served = *target.resource;
   const bool scale = target.subresource == "scale";
-  plan.document = base;
+  // A JSON patch holds pointers into the document while it edits other parts.
+  const bool shares = is_builtin_status(target) && write.patch_type != api::PatchType::json;
+  plan.document = shares ? api::next_version(base) : base;
   Value& doc = plan.document;
   if (!scale) to_served(served, doc);
   const Value& patch = write.object;
@@ -454,6 +477,7 @@ Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, 
   auto item = find_replaced(core, target, plan);
   if (!item && item.error().code != Code::not_found) return item.error();
   if (item) plan.replaces = std::move(*item);
+  if (plan.replaces) plan.decoded = object_of(plan.replaces);
   const Value& patch = write.object;
   if (write.patch_type == api::PatchType::apply) {
     if (!plan.replaces && !target.subresource.empty()) {
@@ -477,7 +501,7 @@ Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, 
   const bool names_version = patch["metadata"].has("resourceVersion");
   const ObjectPtr base = object_of(plan.replaces);
   const bool same = api::object_meta(doc).resource_version() == base->resource_version();
-  SKIFF_CHECK(decode_document(target, *type, doc, context, &write));
+  SKIFF_CHECK(decode_replacement(target, *type, context, &write, plan));
   if (write.patch_type != api::PatchType::apply) SKIFF_CHECK(check_has_version(target, doc));
   SKIFF_CHECK(check_patched_uid(target, doc, base->root()));
   SKIFF_CHECK(draft_replacement(core, target, context, managed_fields, plan));

@@ -44,6 +44,25 @@ Value random_part(std::mt19937& random, int depth) {
   return out;
 }
 
+// Changes a random part through one of the non-const accessors.
+void edit_somewhere(Value& value, std::mt19937 random) {
+  const char* name = std::array{"metadata", "spec", "x"}[random() % 3];
+  const std::size_t way = random() % 6, index = random() % std::max<std::size_t>(value.size(), 1);
+  if (value.empty()) {
+    value = "edited";
+  } else if (value.is_array()) {
+    edit_somewhere(way == 0 ? value.push_back({}) : value.mutable_items()[index], random);
+  } else if (way == 0) {
+    value.erase(name);
+  } else if (way == 1) {
+    value.set(name, "set");
+  } else if (way == 2) {
+    edit_somewhere(value.mutable_members()[index].value, random);
+  } else if (Value* member = way == 3 ? &value.member(name) : value.find(name)) {
+    edit_somewhere(*member, random);
+  }
+}
+
 Value without_null_members(Value value) {
   if (value.is_array()) {
     for (Value& item : value.mutable_items()) item = without_null_members(std::move(item));
@@ -116,6 +135,31 @@ TEST_CASE("a shared object outlives an owner of any depth, on any thread") {
   nest_and_destroy();
   other.join();
   CHECK(to_json(part) == R"({"inner":{"name":"kept"}})");
+}
+
+TEST_CASE("documents that share parts behave like deep copies, whichever is edited") {
+  std::mt19937 random(1);
+  for (int round = 0; round < 300; ++round) {
+    std::vector<Value> sharing{random_part(random, 5)}, copies = sharing;
+    for (int step = 0; step < 12; ++step) {
+      const std::size_t source = random() % sharing.size();
+      sharing.push_back(step % 2 == 0 ? share(sharing[source]) : next_version(sharing[source]));
+      copies.push_back(copies[source]);
+      const std::size_t edited = random() % sharing.size();
+      edit_somewhere(sharing[edited], random);
+      edit_somewhere(copies[edited], random);
+    }
+    REQUIRE(to_json(Value::array(sharing)) == to_json(Value::array(copies)));
+  }
+}
+
+TEST_CASE("an edit of the next version copies only its path") {
+  const ObjectPtr pod = stored_pod("a", "one", "web");
+  Value next = next_version(pod->root());
+  CHECK(is_same_object(next["spec"], pod->root()["spec"]));
+  next.member("spec").set("nodeName", "two");
+  CHECK(pod->root()["spec"]["nodeName"] == "one");
+  CHECK(first_container(next) == first_container(pod->root()));
 }
 
 TEST_CASE("the cache of parts is bounded") {
