@@ -25,16 +25,15 @@ def package(kind, name, version, purl=None, **more):
     return entry
 
 
-def debian_package(library, distribution):
-    """Debian's advisories name source packages. Grype reads the source from `upstream`, and Trivy from `sourceInfo`."""
-    name, version, source = library["package"], library["version"], (library["source"], library["sourceVersion"])
+def debian_package(name, version, distribution):
+    """A source package, as in Debian's advisories. OSV-Scanner reads only the purl's name, and Trivy reads `sourceInfo`."""
     purl = (
-        f"pkg:deb/{distribution['id']}/{quote(name)}@{quote(version, safe=':')}?arch={library['architecture']}"
-        f"&distro={distribution['id']}-{distribution['version']}&upstream={quote('@'.join(source), safe=':')}"
+        f"pkg:deb/{distribution['id']}/{quote(name)}@{quote(version, safe=':')}?arch=source"
+        f"&distro={distribution['id']}-{distribution['version']}"
     )
     supplier = "Organization: " + distribution["id"].title()
     return package(
-        "Package", name, version, purl, supplier=supplier, sourceInfo="built package from: " + " ".join(source)
+        "Package", name, version, purl, supplier=supplier, sourceInfo=f"built package from: {name} {version}"
     )
 
 
@@ -68,7 +67,8 @@ def document(version, binary, linked, when):
     system = package(
         "OperatingSystem", distribution["id"], distribution["version"], primaryPackagePurpose="OPERATING-SYSTEM"
     )
-    libraries = [debian_package(library, distribution) for library in linked["libraries"]]
+    sources = sorted({(library["source"], library["sourceVersion"]) for library in linked["libraries"]})
+    libraries = [debian_package(*source, distribution) for source in sources]
     bundled = dashboard_packages()
     top = {
         "spdxVersion": "SPDX-2.3",

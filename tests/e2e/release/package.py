@@ -63,9 +63,10 @@ def every_component_has_a_package_url():
     parts = components(home / "one")
     check(parts.pop("debian")["primaryPackagePurpose"] == "OPERATING-SYSTEM", "no distribution")
     urls = {name: part["externalRefs"][0]["referenceLocator"] for name, part in parts.items()}
-    check({name for name, url in urls.items() if url.startswith("pkg:deb/debian/")} == set(linked()), urls)
-    expected = r"pkg:deb/debian/libssl-dev@3\.[^?]+\?arch=\w+&distro=debian-\d+&upstream=openssl%403\..*"
-    check(re.fullmatch(expected, urls["libssl-dev"]), urls["libssl-dev"])
+    sources = {library["source"] for library in linked().values()}
+    check({name for name, url in urls.items() if url.startswith("pkg:deb/debian/")} == sources, urls)
+    expected = r"pkg:deb/debian/openssl@3\.[^?]+\?arch=source&distro=debian-\d+"
+    check(re.fullmatch(expected, urls["openssl"]), urls["openssl"])
     check(urls["@xterm/xterm"].startswith("pkg:npm/%40xterm/xterm@"), urls["@xterm/xterm"])
 
 
@@ -84,7 +85,7 @@ def a_cross_build_lists_its_own_libraries():
     fields = output("dpkg-deb", "-f", next(home.glob("arm/skiff_*_arm64.deb")), "Architecture")
     check(fields == "arm64\n", fields)
     parts = components(home / "arm")
-    check(parts["libssl-dev"]["versionInfo"] == "9.9-arm" and "libsqlite3-dev" not in parts, parts)
+    check(parts["openssl"]["versionInfo"] == "9.9-arm" and "sqlite3" not in parts, parts)
 
 
 def package_with_archive(suites):
