@@ -6,11 +6,13 @@ and all files of a release. Arguments are files that ninja can build, such as li
 import filecmp
 import os
 import pathlib
+import shutil
 import subprocess
 import sys
 import tempfile
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
+FILES = sys.argv[1:]
 ENVIRONMENT = dict(os.environ, TZ="Pacific/Kiritimati", GLIBC_TUNABLES="glibc.malloc.hugetlb=1")
 
 
@@ -19,31 +21,39 @@ def run(directory, *command, **options):
         sys.exit(f"failed to run {' '.join(map(str, command))} in {directory}")
 
 
+def collect(checkout, target, **options):
+    """Writes the files to compare to the new directory `target`."""
+    target.mkdir()
+    if FILES:
+        run(checkout / "build", "cp", "--parents", *FILES, target)
+    else:
+        run(checkout, sys.executable, "packaging/make.py", "--allow-outdated", "build/skiff", target, **options)
+
+
 def main():
-    if any(argument.startswith("-") for argument in sys.argv[1:]):
+    if any(argument.startswith("-") for argument in FILES):
         sys.exit(__doc__)
     if subprocess.run(["git", "diff", "--quiet", "HEAD"], cwd=ROOT).returncode != 0:
         sys.exit("failed to reproduce the build: the checkout has changes; commit them first")
-    names = sys.argv[1:] or ["skiff"]
-    with tempfile.TemporaryDirectory(prefix="skiff-reproduce-") as home:
-        clone = pathlib.Path(home, "another", "checkout")
-        other = {"env": ENVIRONMENT, "umask": 0o077}
-        run(home, "git", "clone", "--quiet", "--config", "advice.detachedHead=false", ROOT, clone, **other)
-        no_ccache = ["-DCMAKE_CXX_COMPILER_LAUNCHER=", "-DCMAKE_C_COMPILER_LAUNCHER="]
-        run(clone, "cmake", "--preset", "release", "-DSKIFF_TESTS=OFF", *no_ccache, **other)
-        jobs = os.environ.get("CMAKE_BUILD_PARALLEL_LEVEL", str(os.cpu_count()))
-        run(clone, "cmake", "--build", "build", "-j", jobs, "--", "--quiet", *names, **other)
-        pairs = [(ROOT / "build" / name, clone / "build" / name) for name in names]
-        if len(sys.argv) == 1:
-            first, second = pathlib.Path(home, "first"), pathlib.Path(home, "second")
-            make = [sys.executable, "packaging/make.py", "--allow-outdated", "build/skiff"]
-            run(ROOT, *make, first)
-            run(clone, *make, second, **other)
-            pairs += [(path, second / path.name) for path in sorted(first.iterdir())]
-        same = [filecmp.cmp(*pair, shallow=False) for pair in pairs]
-    for (path, _), identical in zip(pairs, same):
-        print("identical" if identical else "DIFFERENT", path.name)
-    return 0 if all(same) else 1
+    home = pathlib.Path(tempfile.mkdtemp(prefix="skiff-reproduce-"))
+    print(f"Building in {home}, which is kept unless all files are identical.", flush=True)
+    clone, first, second = home / "another" / "checkout", home / "first", home / "second"
+    other = {"env": ENVIRONMENT, "umask": 0o077}
+    run(home, "git", "clone", "--quiet", "--config", "advice.detachedHead=false", ROOT, clone, **other)
+    collect(ROOT, first)  # now, because the checkout may change during the second build
+    no_ccache = ["-DCMAKE_CXX_COMPILER_LAUNCHER=", "-DCMAKE_C_COMPILER_LAUNCHER="]
+    run(clone, "cmake", "--preset", "release", "-DSKIFF_TESTS=OFF", *no_ccache, **other)
+    jobs = os.environ.get("CMAKE_BUILD_PARALLEL_LEVEL", str(os.cpu_count()))
+    run(clone, "cmake", "--build", "build", "-j", jobs, "--", "--quiet", *(FILES or ["skiff"]), **other)
+    collect(clone, second, **other)
+    names = FILES or sorted(os.listdir(first))
+    same, _, _ = filecmp.cmpfiles(first, second, names, shallow=False)
+    for name in names:
+        print("identical" if name in same else "DIFFERENT", name)
+    if same != names:
+        return 1
+    shutil.rmtree(home)
+    return 0
 
 
 if __name__ == "__main__":
