@@ -27,6 +27,9 @@ import debian
 import slowdown
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
+# Without an address of its own, a bridge takes its lowest port's. A new port can change that, and its neighbors then cannot reach
+# the bridge until their ARP entries expire.
+BRIDGE_MAC = "02:73:6b:00:00:fe"
 SKIP = 77
 # The Kubernetes release that skiff implements, as MAJOR.MINOR.
 KUBERNETES = "1." + (ROOT / "include/skiff/api/version.hpp").read_text().split("kDefaultRelease{")[1].split("}")[0]

@@ -207,7 +207,11 @@ class Machine(ShellUser):
 
 
 def make_bridge():
-    for args in ("link add machines type bridge", "addr add 10.78.0.254/24 dev machines", "link set machines up"):
+    for args in (
+        f"link add machines address {harness.BRIDGE_MAC} type bridge",
+        "addr add 10.78.0.254/24 dev machines",
+        "link set machines up",
+    ):
         subprocess.run(["ip", *args.split()], check=True)
 
 

@@ -323,7 +323,7 @@ class TestCluster:
     def __init__(self, flags=(), agents="", behind_nat=""):
         self.flags = list(flags)
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix="skiff-ha-"))
-        run("ip", "link", "add", "ha-bridge", "type", "bridge")
+        run("ip", "link", "add", "ha-bridge", "address", harness.BRIDGE_MAC, "type", "bridge")
         run("ip", "addr", "add", "10.77.0.254/24", "dev", "ha-bridge")
         run("ip", "link", "set", "ha-bridge", "up")
         self.servers = {}

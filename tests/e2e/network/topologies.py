@@ -220,7 +220,7 @@ def ipv6_only():
 def a_lan():
     a, b = machines()
     switch = Host()
-    switch.sh("ip link add lan type bridge")
+    switch.sh(f"ip link add lan address {harness.BRIDGE_MAC} type bridge")
     switch.add_address("lan", "192.168.1.9/24")
     for number, machine in enumerate((a, b), 1):
         machine.host.connect("eth0", f"192.168.1.{number}/24", switch, f"to-{machine.name}", f"169.254.0.{number}/32")
