@@ -107,7 +107,20 @@ def faults():
     layers, program = b.data / "runtime/containers", next(b.data.glob("images/**/skiff"))
     volumes, output = b.data / "kubelet", "filter hook output priority 0"
     arp_ignore = "/proc/sys/net/ipv4/conf/skiff0/arp_ignore"
+    downloads = b.data / "images/ingest"
     return {
+        "no Service reaches a pod": (
+            rule_on_b(f"ct status dnat ct direction original ip daddr {PODS} drop", "filter hook forward priority 0"),
+            "b cannot reach Services",
+        ),
+        "the host may not connect to Services": (
+            rule_on_b("ct state new ct original ip daddr 10.43.0.0/16 drop", output),
+            "b itself cannot reach Services",
+        ),
+        "images cannot be stored": (
+            on_b(f"mount --bind -o ro {downloads} {downloads}", f"umount {downloads}"),
+            runtime,
+        ),
         "the switch checks source addresses": (in_switch(f"ip saddr {PODS} drop"), remote),
         "pod traffic passes in one direction": (in_switch(f"ip daddr {range_of_a} drop"), remote),
         "the switch drops UDP": (in_switch(f"ip saddr {PODS} ip protocol udp drop"), remote + r" \(node a\): UDP"),
@@ -191,6 +204,8 @@ def a_healthy_cluster_is_green_despite_network_policies():
 def test_pods_leave_nothing_behind():
     check(not harness.shims_of(a.state) and not harness.shims_of(b.state), "a pod is left")
     check("skf" not in sh(f"ip -n {b.space} link") and harness.pod_groups(b.state) == 0, "a link or cgroup is left")
+    rules = f"ip netns exec {b.space} nft list table ip skiff-proxy"
+    wait_for("the removal of their Services", lambda: "10.43.0.0 . " not in sh(rules))
 
 
 def every_fault_is_reported_until_it_is_repaired():

@@ -43,6 +43,10 @@ WITNESS = f"""#!/bin/sh
 config=$(cat)
 echo "$CNI_COMMAND $CNI_ARGS $config" >>{home}/calls
 if [ -e {home}/refuse-$CNI_COMMAND ]; then echo '{{"code": 11, "msg": "the agent is away"}}'; exit 1; fi
+if [ -e {home}/look-up ]; then
+  name=${{CNI_ARGS#*K8S_POD_NAME=}}
+  {cluster.skiff} kubectl --kubeconfig {cluster.kubeconfig} get pod -n kube-system ${{name%%;*}} >&2 || exit 1
+fi
 [ $CNI_COMMAND = DEL ] || echo "$config" | jq .prevResult
 """
 CHAIN = {
@@ -249,12 +253,26 @@ def status_tests_the_plugins_network_if_it_can():
     def status():
         return cluster.skiff_command("status", "--data-dir", str(cluster.data)).stdout
 
+    (home / "look-up").touch()  # as Calico does
     wait_for("a green status", lambda: "Nothing needs attention" in status(), 90, 0.5)
+    (home / "look-up").unlink()
     (home / "refuse-ADD").touch()
     output = status()
     (home / "refuse-ADD").unlink()
     check("Nothing needs attention" not in output and "its CNI plugin refused a test pod" in output, output)
     check(addresses() == leases(), f"{addresses()} {leases()}")
+
+
+def a_crash_leaves_no_test_pod_in_the_api():
+    def mirrors():
+        return cluster.json("get", "pods", "-n", "kube-system", "-l", "app=skiff-test-pod")["items"]
+
+    node = cluster.json("get", "pod", "web")["spec"]["nodeName"]
+    cluster.kubectl("create", "--raw", f"/api/v1/nodes/{node}/proxy/test-pods", "-f", "-", stdin="")
+    check(len(mirrors()) == 1, "expected one mirror pod")
+    cluster.kill()
+    cluster.start()
+    wait_for("its removal", lambda: not mirrors() and addresses() == leases(), 60)
 
 
 def status_is_undecided_if_the_plugin_isolates_test_pods():
@@ -299,6 +317,7 @@ STEPS = [
     a_restart_repeats_no_startup_probe,
     a_failure_is_reported_and_leaks_no_address,
     status_tests_the_plugins_network_if_it_can,
+    a_crash_leaves_no_test_pod_in_the_api,
     status_is_undecided_if_the_plugin_isolates_test_pods,
     dns_and_the_ingress_use_the_addresses_of_their_pods,
     check_network_explains_policies_for_dns,

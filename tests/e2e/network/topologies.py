@@ -119,6 +119,14 @@ def a_vpn_that_starts_after_the_agent():
     wait_for("a green status", lambda: "Nothing needs attention" in status(a), 90, 1)
 
 
+def the_vpn_loses_its_routes():
+    b = running[1]
+    known = len(b.log_file.read_text())
+    b.host.sh("ip rule del lookup 52")
+    wait_for("the agent to notice", lambda: "node IP" in b.log_file.read_text()[known:], 60)
+    check("keeping the node IP" in b.log_file.read_text()[known:], "the agent changed its address")
+
+
 def several_interfaces():
     """As in Vagrant: the first interface has the same address on every machine."""
     a, b = machines()
@@ -294,6 +302,7 @@ lan = {}
 STEPS = [
     an_existing_wireguard_network,
     a_vpn_that_starts_after_the_agent,
+    the_vpn_loses_its_routes,
     several_interfaces,
     one_to_one_nat_without_hairpin,
     an_agent_beside_a_server_with_a_public_address,

@@ -130,6 +130,9 @@ def container_settings():
     check("sub-paths" not in text_of("/proc/mounts"), "a subPath is still mounted on the node")
     script = "busybox grep -c ' /proc/keys ' /proc/mounts"
     node.expect("0", IMAGE, script, spec={"hostNetwork": True}, securityContext={"privileged": True})
+    spec = {"shareProcessNamespace": True, "securityContext": {"runAsUser": 7, "runAsGroup": 8}}
+    node.expect("7 8", IMAGE, "busybox awk '/^[UG]id:/ {print $2}' /proc/1/status", spec=spec)  # the sandbox
+    node.expect("8", IMAGE, "id -g", spec={"securityContext": {"runAsGroup": 8}})
     volume = node.data / "volume"
     volume.mkdir()
     (volume / "link").symlink_to("/etc")
@@ -185,6 +188,8 @@ def images():
     spec = {"imagePullSecrets": [{"name": "login"}]}
     node.expect("pulled", private, "cat /secret", spec=spec, imagePullPolicy="IfNotPresent")
     node.expect_refusal("ErrImageNeverPull", private)
+    ids = node.kubectl("get", "pods", "-o", "jsonpath={..imageID}").stdout
+    check("127.0.0.1:5000/private@sha256:" in ids, ids)
     check(private in node.image("ls").stdout, "skiff image ls")
     check("in use" in node.image("rm", private, ok=False).stderr, "an image in use was removed")
     check("needed by" in node.image("rm", "local/pause:1", ok=False).stderr, "the sandbox image was removed")

@@ -69,6 +69,8 @@ def start():
     node.start_containerd(DRIVER)
     node.import_into_containerd()
     node.flags += ["--container-runtime-endpoint", SOCKET, "--pod-network", "cni", "--node-ip", "10.77.0.1"]
+    (node.data / "kubelet.yaml").write_text("kind: KubeletConfiguration\nkubeReserved: {memory: 100Mi}\n")
+    node.flags += ["--kubelet-config", str(node.data / "kubelet.yaml")]
     node.start(60)
     node.wait_for_service_account()
     node.apply(busybox_pod("limited", "exec sleep 1000", {"resources": {"limits": LIMITS}}))
@@ -82,6 +84,9 @@ def limits_survive_a_reload():
     for _ in range(2):
         check(limits_of("limited") == (64, 26000), limits_of("limited"))
         sh("systemctl daemon-reload")
+    unreserved = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGESIZE") - (100 << 20)
+    shown = sh("systemctl show --property=MemoryMax 'skiff*-kubepods.slice'")
+    check(shown == f"MemoryMax={unreserved}\n", shown)
     smaller = {"memory": "48Mi", "cpu": "155m"}
     patch = {"spec": {"containers": [{"name": "box", "resources": {"limits": smaller, "requests": smaller}}]}}
     node.kubectl("patch", "pod", "limited", "--subresource=resize", "-p", json.dumps(patch))

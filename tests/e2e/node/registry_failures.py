@@ -87,6 +87,8 @@ def logs_are_found_from_the_first_request_after_a_restart():
 
 
 def the_pod_restarts_after_a_reboot_without_its_registry():
+    image_id = container_status()["imageID"]
+    check("/app@sha256:" in image_id, image_id)
     cluster.kill()
     harness.end_pods(cluster.state)
     harness.remove_files(cluster.state, cluster.state)

@@ -272,6 +272,18 @@ def attached():
         pass
 
 
+def only_a_client_with_input_closes_stdin_once():
+    script = "while sleep 0.1; do echo tick; done & read line; echo got $line; cat"
+    cluster.apply(harness.busybox_pod("once", script, {"stdin": True, "stdinOnce": True}, restartPolicy="Never"))
+    cluster.kubectl("wait", "--for=condition=Ready", "pod/once", "--timeout=60s")
+    with subprocess.Popen(command("attach", "-q", "once"), stdout=subprocess.PIPE) as observer:
+        observer.stdout.readline()
+        observer.kill()
+    cluster.kubectl("attach", "-qi", "once", stdin="input\n")
+    wait_for("the input", lambda: "got input" in cluster.kubectl("logs", "once").stdout)
+    cluster.kubectl("delete", "pod", "once")
+
+
 class Detached(Exception):
     pass
 
@@ -381,6 +393,7 @@ sys.exit(
             files_are_copied,
             a_port_is_forwarded,
             attached,
+            only_a_client_with_input_closes_stdin_once,
             logs_follow,
             bare_websockets,
             proxied,

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """What home and edge workloads expect of a node, on a host with IPv6 turned off."""
 import os
+import select
 import socket
 import struct
 import subprocess
@@ -10,10 +11,11 @@ import harness
 from harness import check, wait_for
 from image_lab import ImageLab, entry, layer, link
 from node_network import sh
+from topology import Host
 
 harness.fetch_kubectl()
 harness.enter_namespace()
-node = ImageLab()
+node, lan = ImageLab(), Host()
 IMAGE = "local/busybox:1"
 PRIVILEGED = {"privileged": True}
 
@@ -29,6 +31,9 @@ def output_of(pod, script):
 
 def start():
     sh("sysctl -w net.ipv6.conf.all.disable_ipv6=1 net.ipv6.conf.default.disable_ipv6=1")
+    lan.sh("ip link add eth0 type veth peer name lan netns " + os.environ["SKIFF_E2E_NETNS"])
+    lan.sh("ip addr add 192.0.2.2/24 dev eth0 && ip link set eth0 up && ip route add default dev eth0")
+    sh("ip addr add 192.0.2.1/24 dev lan && ip link set lan up")
     node.start()
     node.wait_for_service_account()
     node.load(name=IMAGE)
@@ -115,6 +120,35 @@ def endpoints_precede_their_service():
     wait_for("the Service", lambda: "hello" in sh("curl -sm 2 10.43.0.99:8000 || true"))
 
 
+def a_host_network_pod_exchanges_mdns_packets_with_the_lan():
+    program = """
+from socket import *
+s = socket(AF_INET, SOCK_DGRAM)
+s.bind(("", 5353))
+s.setsockopt(IPPROTO_IP, IP_ADD_MEMBERSHIP, inet_aton("224.0.0.251") + inet_aton("192.0.2.1"))
+s.setsockopt(IPPROTO_IP, IP_MULTICAST_IF, inet_aton("192.0.2.1"))
+s.sendto(b"answer to " + s.recv(99), ("224.0.0.251", 5353))
+"""
+    container = {
+        "image": node.load(layer(link("lib", "usr/lib"), link("lib64", "usr/lib64"))),
+        "command": ["/usr/bin/python3", "-c", program],
+        "volumeMounts": [{"name": "usr", "mountPath": "/usr", "readOnly": True}],
+    }
+    spec = {"hostNetwork": True, "restartPolicy": "Never", "volumes": [{"name": "usr", "hostPath": {"path": "/usr"}}]}
+    node.apply(harness.busybox_pod("mdns", container=container, **spec))
+    with lan.entered(), socket.socket(type=socket.SOCK_DGRAM) as device:
+        device.bind(("", 5353))
+        device.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, socket.inet_aton("224.0.0.251") + bytes(4))
+        device.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_LOOP, 0)
+
+        def answered():
+            device.sendto(b"query", ("224.0.0.251", 5353))
+            return select.select([device], [], [], 0.2)[0]
+
+        wait_for("an answer", answered, 60)
+        check(device.recvfrom(99) == (b"answer to query", ("192.0.2.1", 5353)), "the answer was changed")
+
+
 def conntrack_accepts_packets_outside_the_window():
     check(sh("sysctl -n net.netfilter.nf_conntrack_tcp_be_liberal") == "1\n", "they would reset connections")
 
@@ -137,6 +171,7 @@ STEPS = [
     pods_with_hanging_hooks_can_be_deleted,
     a_port_forward_survives_a_reset,
     endpoints_precede_their_service,
+    a_host_network_pod_exchanges_mdns_packets_with_the_lan,
     conntrack_accepts_packets_outside_the_window,
     a_name_is_added_to_the_certificate,
 ]
