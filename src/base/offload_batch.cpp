@@ -61,6 +61,8 @@ struct BatchPool::State : std::enable_shared_from_this<State> {
       self->scheduled = false;
       self->counted = 0;
       self->start_batches();
+      if (!self->released.empty())
+        self->threads->post([data = std::exchange(self->released, {})] {});
     });
     scheduled = true;
   }
@@ -125,6 +127,7 @@ struct BatchPool::State : std::enable_shared_from_this<State> {
   std::size_t running_functions = 0;
   std::deque<BatchedCall*> waiting;  // those with functions that have not started
   std::vector<std::unique_ptr<Fiber>> idle;
+  std::vector<std::shared_ptr<void>> released;
   std::optional<BlockingPool> threads;
 };
 
@@ -162,6 +165,12 @@ Task<void> run_batched(std::size_t count, std::function<void(std::size_t)> funct
   };
   co_await asio::async_initiate<const asio::use_awaitable_t<>, void()>(start, asio::use_awaitable);
   if (call.error) std::rethrow_exception(call.error);
+}
+
+void release_batched(std::shared_ptr<void> data) {
+  SKIFF_ASSERT(batch_pool != nullptr && batch_pool->threads, "the pool has not been used");
+  batch_pool->released.push_back(std::move(data));
+  batch_pool->schedule();
 }
 
 }  // namespace skiff

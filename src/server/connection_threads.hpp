@@ -1,4 +1,4 @@
-// The threads that serve the API server's connections.
+// The threads that serve the API server's connections, and those that prepare writes.
 #pragma once
 
 #include "skiff/base/offload_batch.hpp"

@@ -39,4 +39,8 @@ bool should_batch(std::size_t functions);
 // meanwhile, and then rethrows the first exception. Requires a pool.
 Task<void> run_batched(std::size_t count, std::function<void(std::size_t)> function);
 
+// Releases `data` on a thread of the pool. Freeing what those threads have allocated is several
+// times slower on the loop. Requires an earlier run_batched().
+void release_batched(std::shared_ptr<void> data);
+
 }  // namespace skiff

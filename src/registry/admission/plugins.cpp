@@ -5,7 +5,6 @@
 #include "core/errors.hpp"
 #include "skiff/api/editors/meta.hpp"
 #include "skiff/api/helpers/views.hpp"
-#include "skiff/base/offload.hpp"
 #include "write/write.hpp"
 
 namespace skiff::registry::admission {
@@ -50,11 +49,12 @@ Result<void> check_namespace_of_new(Call& call, Value& doc, const Value* old) {
   return old ? Result<void>() : check(call, api::object_meta(doc).name());
 }
 
-// The namespace may have been deleted while steps were offloaded.
+// The namespace may have been deleted while steps were offloaded. With several servers, the
+// commit checks that.
 template <auto check>
 Result<void> recheck_namespace(Call& call, const AdmissionRequest& request) {
   const bool creates = request.operation == Operation::create && call.target.subresource.empty();
-  return creates && is_offloading() ? check(call, request.name()) : Result<void>();
+  return creates && !call.core.options.shared ? check(call, request.name()) : Result<void>();
 }
 
 // Later plugins, such as RuntimeClass, and webhooks add selectors and tolerations too.

@@ -27,9 +27,8 @@ struct PendingWrite {
   Value original;
   // The store's revision before the last attempt, if that attempt used dynamic admission.
   std::optional<Revision> admitted_at;
-  Revision charged_pod = 0;                    // see Plan
-  std::size_t work_bytes = 0;                  // from measure_round()
-  std::optional<Result<void>> batched_result;  // from plan_batched(), until prepare() takes it
+  Revision charged_pod = 0;    // see Plan
+  std::size_t work_bytes = 0;  // from measure_round()
   Plan plan;
   std::string key;                               // of the planned object
   std::optional<Result<ItemPtr>> commit_result;  // of the commit, or of a failed step before it
@@ -59,7 +58,7 @@ bool needs_external_admission(const Core& core, const Write& write);
 // Estimates the work of the selected jobs. Returns whether to call plan_batched().
 bool measure_round(Batch& batch);
 // Plans the selected jobs of ordinary size together, with their pure steps on other threads.
-// prepare() then only completes their admission.
+// prepare() then only runs validating admission, in order and just before the commit.
 Task<void> plan_batched(Batch* batch);
 // Drafts, admits and validates the job's write into job->plan. `keys` are those of batch->locks,
 // which are released while webhooks are called.

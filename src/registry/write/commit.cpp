@@ -5,6 +5,7 @@
 #include <map>
 
 #include "skiff/base/contain.hpp"
+#include "skiff/base/offload_batch.hpp"
 #include "skiff/base/scope_exit.hpp"
 #include "storage/keys.hpp"
 #include "write/allocations.hpp"
@@ -56,7 +57,9 @@ void drop_document(const Core& core, const Write& write, Plan& plan) {
   const bool creates = !replans && write.type == Write::Type::create &&
                        plan.operation == Operation::create && plan.is_object;
   if (creates && plan.name_generated) plan.encoded = plan.ops.front().value;
-  if (replans || conditional || creates) plan.document = {};
+  if (!replans && !conditional && !creates) return;
+  if (plan.batched) release_batched(std::make_shared<Value>(std::move(plan.document)));
+  plan.document = {};
 }
 
 // Leaves each plan with as many Ops as it had, which tells which results belong to it.

@@ -431,8 +431,16 @@ AdmissionRequest admission_request(const Write& write, const WriteContext& conte
 }
 
 Result<void> finish(Core& core, const Write& write, const WriteContext& context, Plan& plan) {
+  SKIFF_CHECK(complete(core, write, context, plan));
+  return admit(core, write, context, plan);
+}
+
+Result<void> complete(Core& core, const Write& write, const WriteContext& context, Plan& plan) {
   Call call{core, write.target, keys::stored(*write.target.resource), context, plan.reservations};
-  SKIFF_CHECK(plan.finish(call, write, plan));
+  return plan.finish(call, write, plan);
+}
+
+Result<void> admit(Core& core, const Write& write, const WriteContext& context, Plan& plan) {
   // A request for a token writes nothing, and has to be permitted all the same.
   const bool unchanged = plan.ops.empty() && plan.operation != Operation::create;
   plan.validation.only_hooks = unchanged || context.bootstrap;

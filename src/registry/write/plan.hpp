@@ -18,6 +18,8 @@ struct Plan {
   // The revision that created a pod whose eviction an earlier attempt of this write has charged to
   // its disruption budget, or 0. Set before draft().
   Revision charged_pod = 0;
+  // The outcome of draft() and complete(), if plan_batched() has run them.
+  std::optional<Result<void>> batched;
 
   // From draft() on.
 
@@ -69,6 +71,9 @@ std::vector<std::string> keys_to_lock(const Core& core, const Write& write);
 // write again.
 Result<void> draft(Core& core, Write& write, const WriteContext& context, Plan& plan);
 Result<void> finish(Core& core, const Write& write, const WriteContext& context, Plan& plan);
+// The two parts of finish(). The second runs validating admission, and never suspends.
+Result<void> complete(Core& core, const Write& write, const WriteContext& context, Plan& plan);
+Result<void> admit(Core& core, const Write& write, const WriteContext& context, Plan& plan);
 // The plan as admission sees it.
 AdmissionRequest admission_request(const Write& write, const WriteContext& context, Plan& plan);
 

@@ -138,8 +138,9 @@ Task<Result<void>> prepare_with_admission(Core* core, Write* write, const WriteC
 Task<Result<void>> prepare_write(Core* core, PendingWrite* job, const WriteContext* context) {
   Write* write = &job->write;
   Plan* plan = &job->plan;
-  if (job->batched_result) {
-    SKIFF_CO_CHECK(Result<void>(*std::exchange(job->batched_result, std::nullopt)));
+  if (plan->batched) {
+    if (!*plan->batched) co_return *plan->batched;
+    SKIFF_CO_CHECK(admit(*core, *write, *context, *plan));
   } else if (job->work_bytes >= kLargeWriteBytes) {
     SKIFF_CO_CHECK(co_await offload_phases(Phase::both, core, write, context, plan));
   } else {
@@ -209,14 +210,15 @@ Task<void> plan_batched(Batch* batch) {
     Core& core = *batch->core;
     PendingWrite& job = batch->jobs[index];
     if (!is_batchable(core, job)) return;
+    Result<void> result;
     try {
       begin_attempt(core, job);
-      job.batched_result.emplace(
-          run_phases(Phase::both, core, job.write, batch->context, job.plan));
+      result = draft(core, job.write, batch->context, job.plan);
+      if (result) result = complete(core, job.write, batch->context, job.plan);
     } catch (const std::exception&) {
-      job.batched_result.emplace(
-          contain_exception(core.env, "registry", job.write.target.resource->plural));
+      result = contain_exception(core.env, "registry", job.write.target.resource->plural);
     }
+    job.plan.batched.emplace(std::move(result));
   });
 }
 
@@ -224,7 +226,7 @@ Task<void> plan_batched(Batch* batch) {
 Task<Result<void>> prepare(Batch* batch, PendingWrite* job, const std::vector<std::string>* keys) {
   Core* core = batch->core;
   Write& write = job->write;
-  if (job->batched_result) return prepare_write(core, job, &batch->context);
+  if (job->plan.batched) return prepare_write(core, job, &batch->context);
   begin_attempt(*core, *job);
   if (core->options.shared && write.target.resource->custom) {
     const Result<void> found = use_current_definition(*core, write.target, job->plan);

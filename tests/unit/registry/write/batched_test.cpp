@@ -75,6 +75,27 @@ TEST_CASE("batched writes have the results of others, and respect quotas") {
   CHECK(server.write(writes) == expected);
 }
 
+TEST_CASE("a batch creates nothing in a namespace that was deleted while it was planned") {
+  Server server;
+  const BatchPool pool(server.env.executor, 0, 1);
+  const client::Ref ns = client::resources::kNamespaces.at("", "deleted");
+  server.create(ns, R"({"metadata":{"name":"deleted"}})").value();
+  std::vector<client::Write> writes;
+  for (int i = 0; i < 200; ++i) {
+    client::Write& write = writes.emplace_back(creation(i));
+    write.ref = client::resources::kConfigMaps.at(ns.name, "");
+  }
+  std::vector<Result<ObjectPtr>> results;
+  asio::co_spawn(server.io, server.client->batch(std::move(writes)),
+                 [&](const std::exception_ptr&, auto done) { results = std::move(done); });
+  for (int i = 0; i < 20; ++i) server.step();  // the first writes are planned
+  server.run(server.client->remove(ns, {})).value();
+  REQUIRE(results.empty());
+  while (results.empty()) server.step();
+  for (const Result<ObjectPtr>& result : results)
+    REQUIRE((!result && result.error().code == Code::forbidden));
+}
+
 TEST_CASE("a status patch changes neither the stored spec nor the version that readers hold") {
   const auto patched = [](api::PatchType type, const std::string& patch) {
     Server server;
