@@ -127,7 +127,7 @@ TEST_CASE("a shared object outlives an owner of any depth, on any thread") {
   const Value part = Value::object({{"inner", Value::object({{"name", "kept"}})}});
   const auto nest_and_destroy = [&] {
     for (int depth = 190; depth < 410; ++depth) {
-      Value owner = share_object(part);
+      Value owner = share(part);
       for (int i = 0; i < depth; ++i) owner = Value::array({std::move(owner)});
     }
   };
