@@ -441,7 +441,7 @@ Result<void> patch_document(const Target& target, const api::Type& type, const W
   const bool scale = target.subresource == "scale";
   // A JSON patch holds pointers into the document while it edits other parts.
   const bool shares = is_builtin_status(target) && write.patch_type != api::PatchType::json;
-  plan.document = shares ? api::next_version(base) : base;
+  plan.document = shares ? api::next_version(base) : Value(base);
   Value& doc = plan.document;
   if (!scale) to_served(served, doc);
   const Value& patch = write.object;
