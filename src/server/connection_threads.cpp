@@ -53,7 +53,7 @@ std::size_t default_write_threads(std::size_t cpus, std::size_t memory_limit) {
   constexpr std::size_t kMaxDefault = 2;
   // The fibers' stacks take 256 MiB of RLIMIT_DATA.
   constexpr std::size_t kMinMemory = std::size_t{3} << 30U;
-  return memory_limit < kMinMemory ? 0 : std::min(cpus / 4, kMaxDefault);
+  return memory_limit < kMinMemory ? 0 : std::min(cpus / 2, kMaxDefault);
 }
 
 Result<std::unique_ptr<BatchPool>> write_threads(Executor loop) {
