@@ -38,8 +38,8 @@ void end_function(BatchedCall& call, std::exception_ptr error) {
 
 void run_steps(const FunctionBatch& batch) {
   use_signal_stack();
-  const WatchedStep watched(StepOutput::document);
   for (const BatchedFunction& function : batch) {
+    const WatchedStep watched(function.fiber->step_output());
     set_waiting_context(function.call->context);
     function.fiber->run_step();
   }
@@ -81,7 +81,9 @@ struct BatchPool::State : std::enable_shared_from_this<State> {
       while (!waiting.empty() && batch->size() < kBatchSize) {
         BatchedCall* call = waiting.front();
         const std::size_t index = call->started++;
-        if (call->started == call->count) waiting.pop_front();
+        // Callers take turns, so that one with many functions does not delay the others.
+        waiting.pop_front();
+        if (call->started < call->count) waiting.push_back(call);
         try {
           batch->push_back({call, take_fiber()});
           batch->back().fiber->assign([call, index] { call->function(index); });

@@ -69,6 +69,15 @@ TEST_CASE("batches: neither an exception nor a cancellation ends other functions
   CHECK(test.outcomes == std::multiset<std::string>{"ok", "thrown"});
 }
 
+TEST_CASE("batches: a caller with many functions does not delay another") {
+  Batching test;
+  std::size_t started = 0, before_other = SIZE_MAX;
+  test.spawn(1000, [&](std::size_t) { ++started, (void)offload([] {}); });
+  test.spawn(1, [&](std::size_t) { before_other = started; });
+  test.io.run();
+  CHECK(before_other < 100);
+}
+
 TEST_CASE("batches: only a busy loop uses them") {
   CHECK(!should_batch(100));
   Batching test;
