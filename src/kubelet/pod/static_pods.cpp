@@ -242,11 +242,14 @@ void StaticPods::on_mirror(const PodPtr& old, const PodPtr& now) {
   pods_changed_.fire();
 }
 
+bool StaticPods::is_test_mirror(corev1::Pod pod) const {
+  return options_.is_test_pod && options_.is_test_pod(pod.annotations()[kHash]);
+}
+
 Task<Result<void>> StaticPods::delete_stale_mirrors() {
   std::vector<PodPtr> stale;
   for (const PodPtr& mirror : pods_.all()) {
-    if (!is_mirror_pod(*mirror)) continue;
-    if (options_.is_test_pod && options_.is_test_pod(mirror->annotations()[kHash])) continue;
+    if (!is_mirror_pod(*mirror) || is_test_mirror(*mirror)) continue;
     const PodPtr pod = find(mirror->key());
     if (!pod || !is_mirror_of(*mirror, *pod) || mirror->deleting()) stale.push_back(mirror);
   }
@@ -293,6 +296,9 @@ Task<Result<void>> StaticPods::sync_mirror(api::NamespacedName key) {
 Task<void> StaticPods::run_mirrors() {
   co_await pods_.wait_synced();
   for (std::string last_failure;;) {
+    // If a test pod fails to delete its mirror, that becomes stale without an event.
+    bool polls = false;
+    for (const PodPtr& pod : pods_.all()) polls = polls || is_test_mirror(*pod);
     Result<void> outcome = co_await delete_stale_mirrors();
     const std::vector<PodPtr> pods = all();
     for (const PodPtr& pod : pods) {
@@ -300,12 +306,12 @@ Task<void> StaticPods::run_mirrors() {
       const Result<void> synced = co_await std::move(syncing);
       if (!synced) outcome = synced;
     }
-    if (outcome) {
-      last_failure.clear();
+    if (outcome) last_failure.clear();
+    if (outcome && !polls) {
       co_await mirrors_changed_.wait();
       continue;
     }
-    if (last_failure != outcome.error().message) {
+    if (!outcome && last_failure != outcome.error().message) {
       last_failure = outcome.error().message;
       log::warn("kubelet", "failed to update a mirror pod; retrying", {{"error", outcome.error()}});
     }

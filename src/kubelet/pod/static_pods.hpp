@@ -58,6 +58,7 @@ class StaticPods {
   };
 
   static Manifests read_directory(const std::string& directory, const std::string& node);
+  bool is_test_mirror(corev1::Pod pod) const;
   Task<void> read_manifests();
   Task<void> watch_manifests();
   Task<void> run_pods();
