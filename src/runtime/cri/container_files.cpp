@@ -11,6 +11,7 @@
 #include "image/layer_stack.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/linux/security.hpp"
+#include "skiff/linux/system.hpp"
 #include "skiff/linux/users.hpp"
 #include "skiff/runtime/state_space.hpp"
 #include "spec/mount_order.hpp"
@@ -186,6 +187,10 @@ Result<PreparedContainer> set_up_container(const ContainerContext& s, const Host
   in.sandbox_dir = s.layout.sandbox(s.sandbox_id);
   in.shared_files_dir = find_shared_files(s.layout, s.sandbox_id);
   in.netns_path = s.layout.netns(s.sandbox_id);
+  // Other programs remove pins, as k3s' uninstall script does. The shim is in the same namespace.
+  if (!sys::is_namespace(in.netns_path)) {
+    in.netns_path = "/proc/" + std::to_string(s.shim_pid) + "/ns/net";
+  }
   if (s.sandbox.user_namespace) in.userns_path = s.layout.userns_path(s.sandbox_id);
   in.shim_pid = s.shim_pid;
   in.pause_pid = s.pause_pid;

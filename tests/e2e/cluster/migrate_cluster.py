@@ -87,6 +87,15 @@ def an_agent_joins_with_its_name_and_volume():
     wait_for("a pod on the server", lambda: "hello" in kubectl(fetch), 90)
 
 
+def containers_start_after_k3s_is_uninstalled():
+    """Its script deletes the names of all pods' network namespaces."""
+    agent.shell("cd /run/netns; for name in cni-*; do ip netns delete $name; done")
+    kubectl("debug reader --profile=general --image=local/busybox:1 -c later -- sleep 1000")
+    address = kubectl("get pod reader -o jsonpath={.status.podIP}")
+    routes = "exec reader -c later -- cat /proc/net/fib_trie || true"
+    wait_for("a new container in the pod's network", lambda: address in kubectl(routes).split(), 60, 0.5)
+
+
 def its_name_is_bound_to_its_new_key():
     """So it can join again with a token, as after a rotation of the CA."""
     agent.shell("systemctl stop skiff; cd /var/lib/skiff; rm kubeconfig pki/node.crt pki/imported-node.*")
@@ -126,6 +135,7 @@ STEPS = [
     the_first_server_is_imported,
     another_machine_cannot_take_the_name_of_an_imported_node,
     an_agent_joins_with_its_name_and_volume,
+    containers_start_after_k3s_is_uninstalled,
     its_name_is_bound_to_its_new_key,
     a_server_of_k3s_and_a_new_one_join,
     the_new_servers_accept_the_old_credentials_without_the_first,
