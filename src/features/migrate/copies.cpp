@@ -45,6 +45,7 @@ Result<std::vector<CopiedTree>> copied_trees(const K3sDirectory& k3s, const Plan
   SKIFF_CHECK(add("agent/images", "preload", [](const std::string& path) {
     return !path.starts_with('.') && !path.ends_with(".txt");
   }));
+  SKIFF_CHECK(add("agent/pod-manifests", "static-pods", [](const std::string&) { return true; }));
   if (!plan.has_cluster()) return out;
   SKIFF_CHECK(add("server/manifests", "manifests",
                   [](const std::string& path) { return !is_packaged_file(path); }));

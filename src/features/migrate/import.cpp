@@ -24,9 +24,9 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr const char* kImportedEntries[] = {"node.json",     "storage",      "preload",
-                                            "static",        "manifests",    "pki",
-                                            "state.db-mark", "state.db-wal", "state.db"};
+constexpr const char* kImportedEntries[] = {"node.json",    "storage",   "preload", "static",
+                                            "static-pods",  "manifests", "pki",     "state.db-mark",
+                                            "state.db-wal", "state.db"};
 
 // This file exists until the import is complete, and claim_data_dir() fails meanwhile. It lists the
 // entries that the import may have moved into place.

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <set>
 
 #include "add_ons.hpp"
 #include "skiff/api/emulation.hpp"
@@ -13,6 +14,7 @@
 #include "skiff/cli/paths.hpp"
 #include "skiff/cli/yaml_file.hpp"
 #include "skiff/process/options.hpp"
+#include "skiff/wellknown/volume_path.hpp"
 #include "volumes.hpp"
 
 namespace skiff::migrate {
@@ -140,7 +142,14 @@ std::string describe_other_node(corev1::Node node, const Settings& cluster) {
 void plan_other_nodes(Plan& plan) {
   std::vector<std::string> others;
   for (const corev1::Node node : nodes_of(plan.objects)) {
-    if (node.name() != plan.node_name) others.push_back(describe_other_node(node, plan.settings));
+    if (node.name() == plan.node_name) continue;
+    others.push_back(describe_other_node(node, plan.settings));
+    K3sFlags flags = k3s_flags_of(node);
+    for (const char* for_joining : {"server", "url", "token", "token-file"})
+      flags.erase(for_joining);
+    for (const std::string& flag : translate_flags(flags).not_carried) {
+      plan.settings.not_carried.push_back(flag + " (Node " + node.name() + ")");
+    }
   }
   add_section(plan, "Other nodes. On each, run skiff migrate --node-only, and join it",
               std::move(others));
@@ -219,12 +228,31 @@ Result<void> plan_cluster(const Request& request, const K3sDirectory& k3s, Write
   return {};
 }
 
-std::vector<std::string> find_paths_in_k3s(const Settings& settings, const K3sDirectory& k3s) {
-  const std::string directories[] = {k3s.path(), std::string(kK3sDataDir), "/etc/rancher/k3s"};
+// The paths that stay in use, in the directories that k3s' uninstall script deletes.
+std::vector<std::string> find_paths_in_k3s(const Plan& plan, const K3sDirectory& k3s) {
+  std::set<std::string> directories{k3s.path() + "/", data_dir_of({}), "/etc/rancher/k3s/"};
+  for (const corev1::Node node : nodes_of(plan.objects)) {
+    directories.insert(data_dir_of(k3s_flags_of(node)));
+  }
   std::vector<std::string> out;
-  for (const auto& setting : settings.values) {
-    const auto contains = [&](const std::string& d) { return setting.second.starts_with(d + "/"); };
-    if (std::ranges::any_of(directories, contains)) out.push_back(setting.second);
+  const auto add = [&](const std::string& path, const std::string& user) {
+    const std::string normal = std::filesystem::path(path + "/").lexically_normal();
+    const auto contains = [&](const std::string& d) { return normal.starts_with(d); };
+    if (std::ranges::any_of(directories, contains)) out.push_back(path + " (" + user + ")");
+  };
+  for (const auto& [name, value] : plan.settings.values) add(value, "--" + name);
+  for (const Object& object : plan.objects) {
+    if (object.is<corev1::PersistentVolume>()) {
+      add(wellknown::volume_path(corev1::PersistentVolume(object.document).spec()),
+          object.to_string());
+    } else if (object.is<corev1::Pod>()) {
+      for (const auto volume : corev1::Pod(object.document).spec().volumes()) {
+        add(volume.host_path().path(), object.to_string());
+      }
+    } else if (object.is<corev1::Node>() && object.view().name() != plan.node_name) {
+      const Settings settings = translate_flags(k3s_flags_of(corev1::Node(object.document)));
+      for (const auto& [name, value] : settings.values) add(value, object.to_string());
+    }
   }
   return out;
 }
@@ -271,8 +299,10 @@ Result<Plan> make_plan(const Request& request, const K3sDirectory& k3s, Writer w
   add_section(plan, "Settings for skiff", plan.settings.to_flags());
   add_section(plan, "Settings of k3s that are not carried over", plan.settings.not_carried);
   add_section(plan, "Before you start skiff", find_host_problems(plan));
-  add_section(plan, "Before you uninstall k3s, move these files and change the settings",
-              find_paths_in_k3s(plan.settings, k3s));
+  add_section(
+      plan,
+      "Before you uninstall k3s, which deletes these paths, move them and change what uses them",
+      find_paths_in_k3s(plan, k3s));
   return plan;
 }
 

@@ -216,6 +216,22 @@ def the_files_of_a_hardened_k3s_are_reported_and_not_written():
     check(f"{server}/audit.yaml" in report.partition("Before you uninstall k3s")[2], report)
 
 
+def what_other_nodes_and_volumes_would_lose_is_reported():
+    shutil.copytree(k3s / "server/db", work / "in-use")
+    state, storage = work / "in-use/state.db", "/var/lib/rancher/k3s/storage"
+    flags = "agent --server https://box -d /srv/k3s --flannel-iface wg0 --private-registry /etc/rancher/k3s/r.yaml"
+    k3s_data.insert_node(state, "far", 2, flags, "v1.34.1+k3s1")
+    volume = {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "own"}}
+    k3s_data.insert_object(state, "persistentvolumes/own", {**volume, "spec": {"local": {"path": f"{storage}/own"}}})
+    pod = harness.busybox_pod("p", volumes=[{"name": n, "hostPath": {"path": f"/srv/{n}"}} for n in ("k3s", "k3s2")])
+    pod["metadata"]["namespace"] = "default"
+    k3s_data.insert_object(state, "pods/default/p", pod)
+    report = migrate("--dry-run", "--datastore", state).stdout
+    lines = report.partition("Before you uninstall k3s")[2].split("\n\n")[0].splitlines()[1:]
+    check({line.split()[0] for line in lines} == {"/etc/rancher/k3s/r.yaml", f"{storage}/own", "/srv/k3s"}, report)
+    check("--flannel-iface wg0 (Node far)" in report and "https://box" not in report, report)
+
+
 def a_later_version_is_refused():
     shutil.copytree(k3s / "server/db", work / "later")
     k3s_data.insert_node(work / "later/state.db", "later", 2, "agent", "v1.99.0+k3s1")
@@ -377,7 +393,9 @@ def an_agent_keeps_its_name_and_volumes():
     agent, data = work / "agent", work / "agent-data"
     k3s_data.make_agent(agent, k3s / "server/tls", AGENT)
     k3s_data.write(agent / f"storage/{AGENT_VOLUME}_default_readings/file", "21")
+    k3s_data.write(agent / "agent/pod-manifests/vip.yaml", json.dumps(harness.busybox_pod("vip")))
     check("--agent" in migrate(source=agent, data=data).stdout, "the next step")
+    check((data / "static-pods/vip.yaml").exists(), "the static pod")
     path = cluster.json("get", "pv", AGENT_VOLUME)["spec"]["hostPath"]["path"]
     check((data / pathlib.Path(path).relative_to(cluster.data) / "file").read_text() == "21", "the agent's volume")
     check(
@@ -445,6 +463,7 @@ try:
         every_object_from_an_etcd_snapshot_is_the_same,
         a_cluster_of_1_37_keeps_its_version_and_its_objects_in_beta_versions,
         the_files_of_a_hardened_k3s_are_reported_and_not_written,
+        what_other_nodes_and_volumes_would_lose_is_reported,
         a_later_version_is_refused,
         a_database_that_k3s_no_longer_writes_is_refused,
         free_space_is_checked_first,
