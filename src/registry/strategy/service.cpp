@@ -42,6 +42,12 @@ struct ServiceWrite {
         name(Service(doc).name()),
         edit(api::edit<Service>(doc).spec()),
         spec(edit.view()) {}
+  // A dry run must hold no address or port while its later steps or webhooks let other writes run.
+  ~ServiceWrite() {
+    if (call.context.dry_run) call.reservations.abort();
+  }
+  ServiceWrite(const ServiceWrite&) = delete;
+  ServiceWrite& operator=(const ServiceWrite&) = delete;
 
   Error reject(std::string_view field, const Value& value, std::string_view reason) const {
     return errors::invalid_field(call.resource, name, field, value, reason);

@@ -96,6 +96,26 @@ TEST_CASE("a batch creates nothing in a namespace that was deleted while it was 
     REQUIRE((!result && result.error().code == Code::forbidden));
 }
 
+TEST_CASE("batched dry runs take no node port from other writes") {
+  Server server;
+  const BatchPool pool(server.env.executor, 0, 1);
+  constexpr int kWrites = 16;
+  int ended = 0;
+  for (int i = 1; i <= kWrites; ++i) {
+    Value service = creation(i).object;
+    service.set("spec", parse(R"({"type":"NodePort","ports":[{"port":80,"nodePort":30080}]})"));
+    client::WriteOptions options;
+    options.dry_run = i < kWrites;
+    const client::Ref ref = client::resources::kServices.at("default", "");
+    asio::co_spawn(server.io, server.client->create(ref, service, options),
+                   [&](const std::exception_ptr&, const Result<ObjectPtr>& result) {
+                     CHECK((result ? "" : result.error().message) == "");
+                     ++ended;
+                   });
+  }
+  while (ended < kWrites) server.step();
+}
+
 TEST_CASE("a status patch changes neither the stored spec nor the version that readers hold") {
   const auto patched = [](api::PatchType type, const std::string& patch) {
     Server server;
