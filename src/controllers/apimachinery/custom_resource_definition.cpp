@@ -174,6 +174,17 @@ Task<Result<std::size_t>> CrdController::remove_objects(CustomResource custom) {
 Task<Result<Outcome>> CrdController::clean_up(Ptr<Crd> definition) {
   Outcome outcome;
   if (!definition->has_finalizer(kCleanupFinalizer)) co_return outcome;
+  // This write is committed after any create that was admitted while the CRD's deletion was being
+  // committed, so the list in the next reconciliation has those objects too.
+  constexpr std::string_view kInProgress = "InstanceDeletionInProgress";
+  if (api::find_condition(definition->status(), "Terminating").reason() != kInProgress) {
+    Document status(definition->status());
+    set_condition(status.edit(),
+                  {"Terminating", "True", kInProgress, "CustomResource deletion is in progress"},
+                  now());
+    SKIFF_CO_CHECK(co_await definitions_.store_status(definition, std::move(status), &outcome));
+    co_return outcome;
+  }
   if (const auto custom = custom_resource(*definition)) {
     SKIFF_CO_TRY(const std::size_t remaining, co_await remove_objects(*custom));
     if (remaining != 0) {

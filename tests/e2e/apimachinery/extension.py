@@ -205,7 +205,19 @@ def main():
         apply(boat("dora"))
 
     def crd_deletion_removes_its_objects():
-        cluster.kubectl("delete", "crd", "boats.example.com", "--timeout=60s")
+        delete = ("delete", "crd", "boats.example.com", "--timeout=60s")
+        # A slow disk lets a create arrive while the deletion is being committed.
+        with cluster.traced("--trace=fsync,fdatasync", "--inject=fsync,fdatasync:delay_exit=500ms") as trace:
+            deletion = threading.Thread(target=cluster.kubectl, args=delete)
+            deletion.start()
+            wait_for("the commit", lambda: "sync(" in harness.text_of(trace), pause=0.01)
+            path = "/apis/example.com/v1/namespaces/default/boats"
+            cluster.kubectl("create", "--raw", path, "-f", "-", stdin=json.dumps(boat("late")), ok=False)
+        deletion.join()
+        cluster.kubectl("create", "-f", "-", stdin=json.dumps(DEFINITION))
+        cluster.kubectl("wait", "--for=condition=Established", "crd/boats.example.com")
+        check(not cluster.get_json(path)["items"], "an object has outlived its definition")
+        cluster.kubectl(*delete)
         check(cluster.kubectl("get", "boats", ok=False).returncode != 0, "boats are still listed")
         wait_for("discovery without the group", lambda: "example.com" not in cluster.kubectl("api-versions").stdout)
 
