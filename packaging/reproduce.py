@@ -2,7 +2,8 @@
 """Builds the last commit again, and compares the result with the directory `build`, byte for byte.
 
 The second build has another path, time zone and umask, and does not use ccache. Without arguments, it compares the binary
-and all files of a release. Arguments are files that ninja can build, such as libskiff_base.a; only those are compared."""
+and all files of a release, using the profile of the first build.
+Arguments are files that ninja can build, such as libskiff_base.a; only those are compared."""
 import filecmp
 import os
 import pathlib
@@ -27,7 +28,15 @@ def collect(checkout, target, **options):
     if FILES:
         run(checkout / "build", "cp", "--parents", *FILES, target)
     else:
-        run(checkout, sys.executable, "packaging/make.py", "--allow-outdated", "build/skiff", target, **options)
+        run(
+            checkout,
+            sys.executable,
+            "packaging/make.py",
+            "--allow-outdated",
+            "build/optimized/skiff",
+            target,
+            **options,
+        )
 
 
 def main():
@@ -45,6 +54,8 @@ def main():
     run(clone, "cmake", "--preset", "release", "-DSKIFF_TESTS=OFF", *no_ccache, **other)
     jobs = os.environ.get("CMAKE_BUILD_PARALLEL_LEVEL", str(os.cpu_count()))
     run(clone, "cmake", "--build", "build", "-j", jobs, "--", "--quiet", *(FILES or ["skiff"]), **other)
+    if not FILES:
+        run(clone, sys.executable, "packaging/optimize.py", "--profile", *first.glob("*.profile.tar.gz"), **other)
     collect(clone, second, **other)
     names = FILES or sorted(os.listdir(first))
     same, _, _ = filecmp.cmpfiles(first, second, names, shallow=False)

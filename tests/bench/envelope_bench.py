@@ -319,6 +319,7 @@ def main():
     envelope = Envelope(options)
     try:
         envelope.run()
+        envelope.cluster.stop(options.timeout)  # an instrumented binary writes its profile when it exits
     except harness.Failure as failure:
         sys.exit(f"{failure}\n{envelope.cluster.tail()}")
     finally:

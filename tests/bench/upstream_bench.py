@@ -95,7 +95,7 @@ class ControlPlane:
 
     def __exit__(self, *_):
         for process in self.processes:
-            process.kill()
+            self.stop(process)
             process.wait()
         for port in self.ports:
             harness.remove_files(harness.state_dir(self.data / str(port)), self.data / str(port))
@@ -104,6 +104,9 @@ class ControlPlane:
     def spawn(self, *command):
         with open(self.data / "log", "ab") as log:
             self.processes.append(subprocess.Popen(command, stdout=log, stderr=log))
+
+    def stop(self, process):
+        process.kill()
 
     def start_scheduler(self):
         pass
@@ -129,6 +132,9 @@ class ControlPlane:
 
 class Skiff(ControlPlane):
     binary = os.environ.get("SKIFF", harness.ROOT / "build" / "skiff")
+
+    def stop(self, process):
+        process.terminate()  # an instrumented binary writes its profile when it exits
 
     def start(self):
         for port in self.ports:
