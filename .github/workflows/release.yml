@@ -15,7 +15,10 @@ jobs:
     uses: ./.github/workflows/test.yml
   package:
     runs-on: ubuntu-24.04
-    container: buildpack-deps:bookworm-scm
+    container:
+      image: buildpack-deps:bookworm-scm
+      # The profile is recorded from a cluster, which needs the same as the tests.
+      options: --privileged --cgroupns host --init --volume /tmp
     steps:
     - uses: actions/checkout@v5
       with:
