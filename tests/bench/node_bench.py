@@ -119,15 +119,22 @@ def deploy(name, count, **probes):
     """Returns the seconds until a watch shows that the pods of a new Deployment are Ready."""
     container = workloads.container(command="httpd -f -p 8080 -h /www".split(), **probes)
     spec = {"terminationGracePeriodSeconds": 0, "containers": [container]}
-    watch = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=300, context=ssl._create_unverified_context())
-    path = f"{PODS}?watch=1&resourceVersion=0&labelSelector=app={name}"
-    watch.request("GET", path, headers={"Authorization": "Bearer admin"})
-    events, ready, began = watch.getresponse(), set(), time.monotonic()
+    client = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=300, context=ssl._create_unverified_context())
+
+    def watch():
+        client.close()
+        path = f"{PODS}?watch=1&resourceVersion=0&labelSelector=app={name}"
+        client.request("GET", path, headers={"Authorization": "Bearer admin"})
+        return client.getresponse()
+
+    events, ready, began = watch(), set(), time.monotonic()
     create(workloads.controller("Deployment", name, spec, replicas=count))
     while len(ready) < count:
-        if is_ready(pod := json.loads(events.readline())["object"]):
+        if not (line := events.readline()):
+            events = watch()  # kube-apiserver ends a watch that falls behind
+        elif is_ready(pod := json.loads(line)["object"]):
             ready.add(pod["metadata"]["name"])
-    watch.close()
+    client.close()
     return time.monotonic() - began
 
 
