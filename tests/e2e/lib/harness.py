@@ -85,7 +85,7 @@ def enter_namespace():
         with tempfile.TemporaryDirectory(prefix="skiff-e2e-kinds-") as kinds:
             # This machine's HTTP proxy is unreachable from the namespace.
             env = {key: value for key, value in os.environ.items() if not key.lower().endswith("_proxy")}
-            env.update(SKIFF_E2E_NETNS=name, KUBECACHEDIR=kinds)
+            env.update(SKIFF_E2E_NETNS=name, KUBECACHEDIR=kinds, SKIFF_E2E_HOST_ROOT=f"/proc/{os.getpid()}/root")
             env.setdefault("GOGC", "400")  # kubectl otherwise collects garbage several times while it starts
             # With the developer's terminal as its input, a command that deletes data would ask.
             command = ["ip", "netns", "exec", name, sys.executable, *sys.argv]
@@ -269,6 +269,12 @@ def remove_network_namespaces(state):
         pin.unlink(missing_ok=True)
 
 
+def remove_cgroups(state):
+    """Removes the empty cgroups of the server with this state directory. A network namespace's /sys shows none."""
+    root = os.environ.get("SKIFF_E2E_HOST_ROOT", "") + "/sys/fs/cgroup"
+    subprocess.run(["find", root, "-type", "d", "-path", f"*/{group_name(state)}*", "-delete"], capture_output=True)
+
+
 def remove_files(state, data):
     mounts = [line.split()[1] for line in open("/proc/mounts")]
     for mount in reversed(mounts):
@@ -282,6 +288,7 @@ def remove_files(state, data):
                     link.unlink()
         shutil.rmtree(logs, ignore_errors=True)
     remove_network_namespaces(state)
+    remove_cgroups(state)
     pathlib.Path(f"{state}.error").unlink(missing_ok=True)
     shutil.rmtree(state, ignore_errors=True)
     shutil.rmtree(data, ignore_errors=True)
