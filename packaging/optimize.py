@@ -65,8 +65,7 @@ def build(options):
     steps = subprocess.check_output(["ninja", "-t", "commands", "-s", "skiff"], text=True).split("&&")
     link = shlex.split(next(step for step in steps if " -o skiff " in step))
     output = link.index("-o") + 1
-    # GCC numbers the temporaries in a coroutine's frame differently in each unit, and reports that as an ODR violation.
-    run(*link[:output], BINARY, *options, "-Wno-odr", *objects, *link[output + 1 :])
+    run(*link[:output], BINARY, *options, *objects, *link[output + 1 :])
 
 
 def run_workloads():
