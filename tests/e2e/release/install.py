@@ -246,10 +246,7 @@ def nothing_is_left():
     check("skiff" not in subprocess.run(["nft", "list", "tables"], capture_output=True, text=True).stdout, "rules")
     check("skiff" not in subprocess.check_output(["iptables", "-S"], text=True), "iptables rules")
     check("disk/" not in "".join(line for line in open("/proc/self/mountinfo") if str(home) in line), "mounts")
-    groups = subprocess.run(
-        ["find", "/sys/fs/cgroup", "-name", harness.group_name(harness.state_dir(data))], capture_output=True, text=True
-    ).stdout
-    check(not groups, f"cgroups {groups}")
+    check(not harness.count_groups(harness.group_name(harness.state_dir(data))), "cgroups")
     left = subprocess.run(["pgrep", "-f", str(data)], capture_output=True, text=True).stdout
     check(not left, f"processes {left}")
 
