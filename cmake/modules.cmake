@@ -10,6 +10,8 @@ set(SKIFF_COLD_OPTIONS $<$<CONFIG:Release>:-Os>)
 if(SKIFF_SANITIZER STREQUAL "address")
   # Checks as calls instead of inline code save a quarter of the compile time.
   set(SKIFF_COLD_OPTIONS -Og --param=asan-instrumentation-with-call-threshold=0)
+elseif(SKIFF_SANITIZER)
+  set(SKIFF_COLD_OPTIONS -Og)
 endif()
 add_library(skiff_cold_pch OBJECT cmake/pch.cpp)
 target_include_directories(skiff_cold_pch PRIVATE include)
