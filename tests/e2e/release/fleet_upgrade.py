@@ -105,7 +105,7 @@ def run_pod(node, version, **spec):
 
 
 def set_version(plan, version):
-    first.shell(from_guide("delete jobs --field-selector").replace("skiff-servers", plan).replace("0.1.1", version))
+    first.shell(from_guide("patch plan").replace("skiff-servers", plan).replace("0.1.1", version))
 
 
 def plan_reaches(plan, version, reason):
@@ -130,9 +130,9 @@ def apply_release(plan, version):
 
 
 def from_guide(command):
-    """The code block that begins with this command."""
+    """The code block that contains this command."""
     guide = (harness.ROOT / "docs/guides/upgrading.md").read_text()
-    block = re.search(rf"^kubectl -n system-upgrade {command}[^`]*", guide, re.M)[0]
+    block = next(code for code in guide.split("```")[1::2] if f"kubectl -n system-upgrade {command}" in code)
     return f"export KUBECONFIG=/var/lib/skiff/kubeconfig\n{block}"
 
 
@@ -179,7 +179,7 @@ def a_failed_upgrade_is_rolled_back():
     for server in servers:
         server.shell(f"rm {FAULT}")
     if CONTROLLER:
-        first.shell(from_guide("delete jobs -l"))
+        first.shell(from_guide("annotate"))
 
 
 def move(version, *plans):
