@@ -258,6 +258,7 @@ def a_crd_is_applied_before_its_objects_are_known():
                                 "served": True,
                                 "storage": True,
                                 "schema": {"openAPIV3Schema": {"type": "object"}},
+                                "additionalPrinterColumns": [{"name": "Crew", "type": "string", "jsonPath": ".crew"}],
                             }
                         ],
                     },
@@ -268,6 +269,8 @@ def a_crd_is_applied_before_its_objects_are_known():
     )
     check(run(SKIFF, "apply -f -", text).returncode == 1, "the unknown kind was not reported")
     wait_for("a second apply", lambda: run(SKIFF, "apply -f -", text).returncode == 0)
+    ours, theirs = (run(program, "get boats").stdout for program in (SKIFF, KUBECTL))
+    check(ours.split() == theirs.split() == ["NAME", "CREW", "ark"], f"an empty cell: {ours} and {theirs}")
 
 
 def mistakes_change_nothing():

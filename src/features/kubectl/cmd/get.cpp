@@ -28,7 +28,7 @@ std::string query_of(const Request& r) {
 }
 
 std::string cell_text(const Value& cell) {
-  if (!cell.is_string()) return cell.is_null() ? "<none>" : api::to_json(cell);
+  if (!cell.is_string()) return cell.is_null() ? "" : api::to_json(cell);
   // As in kubectl, so that a value cannot add rows.
   const std::size_t line_end = cell.as_string().find_first_of("\f\n\r");
   return cell.as_string().substr(0, line_end) + (line_end == std::string::npos ? "" : "...");
