@@ -5,6 +5,9 @@
 
 #include "cluster.hpp"
 
+// Sanitizers replace the allocator themselves, and their builds do not recycle coroutine frames.
+#if !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)
+
 namespace {
 std::size_t allocations = 0;
 }
@@ -63,3 +66,5 @@ TEST_CASE("requests allocate little") {
 }
 
 }  // namespace skiff::test::allocations_test
+
+#endif
