@@ -2,11 +2,14 @@
 
 #include <unistd.h>
 
+#include <algorithm>
+#include <boost/algorithm/string/replace.hpp>
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
 
 #include "service_manager.hpp"
+#include "skiff/linux/program.hpp"
 #include "upgrade.hpp"
 
 namespace skiff::install {
@@ -45,6 +48,30 @@ Result<void> enter_host(const std::string& root) {
         "it was installed");
   }
   return {};
+}
+
+Result<void> install_in_transient_unit(std::vector<std::string> args) {
+  // $0 is this process' ID. If that is reused, no user's or container's binary may run as root.
+  // systemd-run's own --pipe and --wait would require a D-Bus daemon.
+  constexpr const char* kScript = R"(cd /proc/$0; test -O .; test root -ef /; )"
+                                  R"(exec 3<exe >>fd/1 2>>fd/2; cd /; )"
+                                  R"(exec /proc/self/fd/3 install "$@")";
+  args.insert(std::ranges::find(args, "--"), "--host-root=/");
+  args.insert(args.begin(), {"/bin/sh", "-ec", kScript, std::to_string(::getpid())});
+  sys::Program unit;
+  unit.argv = {"systemd-run",
+               "--unit=skiff-upgrade",
+               "--description=skiff: upgrade",
+               "--service-type=oneshot",
+               "--collect",
+               "--quiet",
+               "--"};
+  // systemd would expand variables.
+  for (const std::string& arg : args) unit.argv.push_back(boost::replace_all_copy(arg, "$", "$$"));
+  unit.timeout = 1h;
+  SKIFF_TRY(const sys::ProgramResult result, sys::run_program(unit));
+  if (result.status == 0) return {};
+  return unavailable(result.errors.empty() ? "the upgrade failed" : result.errors);
 }
 
 bool is_own_binary_installed() {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <string>
+#include <vector>
 
 #include "skiff/base/result.hpp"
 
@@ -11,6 +12,12 @@ namespace skiff::install {
 // environment. Fails unless `skiff install` has set up a systemd service there. Call before any
 // thread starts.
 Result<void> enter_host(const std::string& root);
+
+// Runs this binary's `install` with `args` and `--host-root /` as skiff-upgrade.service, and waits
+// for it. It writes to this process' output, and continues if the pod is killed, which would
+// otherwise leave the node's service stopped. Fails if that unit is running. Call after
+// enter_host().
+Result<void> install_in_transient_unit(std::vector<std::string> args);
 
 // Whether the installed binary has the content of this process' own.
 bool is_own_binary_installed();

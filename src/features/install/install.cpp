@@ -126,7 +126,8 @@ Result<void> record_binaries() {
   for (const std::string& path : sys::missing_directories(fs::path(program).parent_path())) {
     SKIFF_CHECK(install_record().add({sys::HostChange::Kind::directory, path}));
   }
-  for (const std::string& path : {program, program + ".new", previous_program(program)}) {
+  for (const std::string& path : {program, previous_program(program), older_program(program)}) {
+    SKIFF_CHECK(install_record().add({sys::HostChange::Kind::file, path + ".new"}));
     SKIFF_CHECK(install_record().add({sys::HostChange::Kind::file, path}));
   }
   return {};
@@ -143,27 +144,17 @@ Result<void> stage_binary(files::AtomicFile& program) {
   return program.sync();
 }
 
-// A link instead of a rename, so that a power failure never leaves the service without a binary.
-Result<void> keep_previous_binary(const std::string& program) {
-  const std::string previous = previous_program(program);
-  std::error_code ec;
-  fs::remove(previous, ec);
-  fs::create_hard_link(program, previous, ec);
-  if (ec) return filesystem_error("keep the previous binary as " + previous, ec);
-  return files::sync_parent_directory(previous);
-}
-
 bool has_joined(const std::string& data_dir) {
   return ::access((data_dir + "/agent.json").c_str(), F_OK) == 0;
 }
 
-Task<bool> is_api_ready(Env env, std::string kubeconfig) {
+Task<bool> probe_api(Env env, std::string kubeconfig, const char* path) {
   cli::ClusterSelector selector;
   selector.kubeconfig = kubeconfig;
   const auto client = co_await cli::make_client(env, selector);
   if (!client) co_return false;
   http::ClientRequest request;
-  request.url = "/readyz";
+  request.url = path;
   request.timeout = 5s;
   const auto response = co_await (*client)->request(std::move(request));
   co_return response && response->status == 200;
@@ -177,10 +168,10 @@ Task<bool> wait_ready(Env env, const ServiceManager* service, process::ServerOpt
   while (env.clock->now() < deadline) {
     co_await env.clock->sleep_for(options.agent ? 2s : 100ms);
     if (!service->active()) continue;
-    if (must_join && (!has_joined(options.data_dir) || Upgrade(options.data_dir).pending()))
+    if (must_join && (!has_joined(options.data_dir) || is_upgrade_pending(options.data_dir)))
       continue;
     if (options.agent) co_return true;
-    auto probing = is_api_ready(env, options.kubeconfig());
+    auto probing = probe_api(env, options.kubeconfig(), "/readyz");
     if (co_await std::move(probing)) co_return true;
   }
   co_return false;
@@ -193,7 +184,7 @@ Task<Result<void>> start_control_plane(Env env, ServiceManager* service, std::st
   const bool started = service->restart_control_plane().has_value();
   while (started && !ready && env.clock->now() < deadline) {
     co_await env.clock->sleep_for(100ms);
-    auto probing = is_api_ready(env, cli::kHardenedKubeconfig);
+    auto probing = probe_api(env, cli::kHardenedKubeconfig, "/readyz");
     ready = co_await std::move(probing);
   }
   if (!ready) {
@@ -252,6 +243,11 @@ struct Installation {
   // The same for a hardened installation's control plane. The above are then the agent's.
   std::vector<std::string> control_plane_flags;
   std::optional<process::ServerOptions> control_plane;
+
+  bool has_server() const { return !options.agent || control_plane; }
+  std::string kubeconfig() const {
+    return control_plane ? cli::kHardenedKubeconfig : options.kubeconfig();
+  }
 };
 
 Result<process::ServerOptions> parse_options(bool agent, const std::vector<std::string>& flags) {
@@ -300,7 +296,7 @@ Result<void> restart_services(ServiceManager& service) {
   return service.restart();
 }
 
-ServiceSpec service_spec(const Installation& requested) {
+ServiceSpec service_spec(const Installation& requested, Upgrade::Scope scope = {}) {
   const process::ServerOptions& options = requested.options;
   ServiceSpec spec;
   spec.hardened = requested.control_plane.has_value();
@@ -309,7 +305,8 @@ ServiceSpec service_spec(const Installation& requested) {
   std::error_code ec;
   // The previous binary does it, because the new one may not run at all.
   const std::string previous = previous_program(kInstalledProgram);
-  if (fs::exists(previous, ec)) spec.before_start = previous + " install --recover";
+  if (scope.program || fs::exists(previous, ec))
+    spec.before_start = previous + " install --recover";
   spec.data_dir = options.data_dir;
   return spec;
 }
@@ -324,14 +321,21 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
   Upgrade::Scope scope;
   // Repeating an upgrade must not replace the previous release, which a manual rollback needs.
   scope.program = packaged || !fs::exists(previous_program(path), ec) || !is_own_binary_installed();
-  if (scope.program) SKIFF_CO_CHECK(keep_previous_binary(path));
-  if (!packaged) SKIFF_CO_CHECK(service->install(service_spec(requested)));
-  SKIFF_CO_CHECK(service->stop());
+  if (!packaged) SKIFF_CO_CHECK(service->install(service_spec(requested, scope)));
   // The copy of the state guards against a faulty new version. A Raft member must keep what it has
   // acknowledged, however, and a hardened control plane's files are not root's to handle.
   scope.state = !agent && !fs::exists(data_dir + "/server.json", ec);
-  Upgrade upgrade(data_dir);
-  if (const Result<void> begun = upgrade.begin(scope); !begun) {
+  // Without a quorum no version becomes ready, and a rollback would prevent the repair of one
+  // server after another.
+  bool may_lack_quorum = false;
+  if (requested.has_server() && !scope.state) {
+    auto probing = probe_api(env, requested.kubeconfig(), "/readyz/store");
+    may_lack_quorum = !co_await std::move(probing);
+  }
+  Upgrade upgrade(data_dir, path);
+  Result<void> begun = service->stop();
+  if (begun) begun = upgrade.begin(scope);
+  if (!begun) {
     // On a full disk, for example. The service must not stay stopped.
     upgrade.finish();
     SKIFF_CO_CHECK(restart_services(*service));
@@ -345,8 +349,19 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
     upgrade.finish();
     co_return done;
   }
+  if (may_lack_quorum) {
+    auto probing = probe_api(env, requested.kubeconfig(), "/livez");
+    if (co_await std::move(probing)) {
+      upgrade.finish();
+      if (service->is_hardened()) SKIFF_CO_CHECK(service->restart());
+      co_return unavailable(
+          "this version runs but is not ready; it stays installed, because the server was not "
+          "ready before either. If there is no quorum, continue with the next server; otherwise "
+          "see skiff status");
+    }
+  }
   SKIFF_CO_CHECK(service->stop());
-  SKIFF_CO_CHECK(upgrade.roll_back(path));
+  SKIFF_CO_CHECK(upgrade.roll_back());
   const Result<void> restored = co_await start_service(env, service, agent);
   if (restored) co_return unavailable(cause + "; rolled back to the previous version");
   co_return unavailable(
@@ -357,14 +372,17 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
 // Rolls back an upgrade whose `skiff install` has ended before the new version started. `service`
 // is null if the service manager calls this before a start.
 Result<void> recover_upgrade(ServiceManager* service, Installer installer) {
-  Upgrade upgrade(cli::installed_data_dir());
+  Upgrade upgrade(cli::installed_data_dir(), program_of(installer));
   if (!upgrade.lock()) {
     if (service == nullptr) return {};
     return Error{Code::conflict, "another upgrade is in progress"};
   }
   if (upgrade.pending() && service != nullptr) SKIFF_CHECK(service->stop());
-  if (!upgrade.pending()) return {};
-  SKIFF_CHECK(upgrade.roll_back(program_of(installer)));
+  if (!upgrade.pending()) {
+    upgrade.finish();
+    return {};
+  }
+  SKIFF_CHECK(upgrade.roll_back());
   std::fprintf(stderr, "skiff install: rolled back an interrupted upgrade; run it again\n");
   return service != nullptr ? restart_services(*service) : Result<void>();
 }
@@ -401,9 +419,9 @@ Task<Result<void>> install(Env env, ServiceManager* service, Installation reques
     std::printf("The control plane runs without root. Its configuration: %s\n",
                 kControlPlaneConfig);
   }
-  if (!options.agent || requested.control_plane) {
-    const std::string kubeconfig = options.agent ? cli::kHardenedKubeconfig : options.kubeconfig();
-    std::printf("\n  export KUBECONFIG=%s\n  skiff kubectl get nodes\n", kubeconfig.c_str());
+  if (requested.has_server()) {
+    std::printf("\n  export KUBECONFIG=%s\n  skiff kubectl get nodes\n",
+                requested.kubeconfig().c_str());
   }
   if (options.agent && !has_joined(options.data_dir)) {
     std::printf("\nThe agent has not joined its cluster yet; skiff status shows the cause.\n");
@@ -501,6 +519,10 @@ int fail_command(const char* command, const std::string& reason) {
   return 1;
 }
 
+int exit_code_of(const Result<void>& result) {
+  return result ? 0 : fail_command("install", result.error().message);
+}
+
 }  // namespace
 
 int install_main(std::vector<std::string> args) {
@@ -540,11 +562,9 @@ int install_main(std::vector<std::string> args) {
   if (packaged && !rest->empty()) return fail_command("install", "--packaged takes no settings");
   const Result<void> entered = host_root.empty() ? Result<void>() : enter_host(host_root);
   if (!entered) return fail_command("install", entered.error().message);
+  if (!host_root.empty() && host_root != "/") return exit_code_of(install_in_transient_unit(args));
   const Installer installer = packaged ? Installer::package : Installer::skiff;
-  if (recover) {
-    const Result<void> recovered = recover_upgrade(nullptr, installer);
-    return recovered ? 0 : fail_command("install", recovered.error().message);
-  }
+  if (recover) return exit_code_of(recover_upgrade(nullptr, installer));
   // A lost terminal must not leave the service stopped. Unlike SIG_IGN, a handler is not inherited.
   ::signal(SIGHUP, [](int) {});
   const auto service = ServiceManager::find();

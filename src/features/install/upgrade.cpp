@@ -50,11 +50,32 @@ Result<void> replace_with_link(const std::string& from, const std::string& to) {
   const std::string temporary = to + ".new";
   ::unlink(temporary.c_str());
   if (::link(from.c_str(), temporary.c_str()) != 0) {
-    return errno_error(errno, "failed to restore " + to);
+    return errno_error(errno, "failed to link " + from + " to " + to);
   }
   SKIFF_CHECK(files::rename_durably(temporary, to));
   ::unlink(temporary.c_str());  // a rename between links to one file does nothing
   return {};
+}
+
+// Links instead of renames, so that both names exist after a power failure.
+Result<void> keep_previous_binary(const std::string& program) {
+  const std::string previous = previous_program(program);
+  if (file_exists(previous)) SKIFF_CHECK(replace_with_link(previous, older_program(program)));
+  return replace_with_link(program, previous);
+}
+
+// An upgrade that has not replaced `program` must leave the binary for a manual rollback as it was.
+void restore_or_remove_older_binary(const std::string& program) {
+  const std::string older = older_program(program);
+  if (!file_exists(older)) return;
+  std::error_code ec;
+  if (fs::equivalent(program, previous_program(program), ec)) {
+    if (const Result<void> done = files::rename_durably(older, previous_program(program)); !done) {
+      log::error("install", "failed to restore the previous binary", {{"error", done.error()}});
+      return;
+    }
+  }
+  ::unlink(older.c_str());
 }
 
 Result<void> restore_settings(const std::string& directory, const char* path) {
@@ -69,8 +90,12 @@ Result<void> restore_settings(const std::string& directory, const char* path) {
 
 }  // namespace
 
-Upgrade::Upgrade(const std::string& data_dir)
-    : data_dir_(data_dir), directory_(upgrade_directory(data_dir)) {}
+bool is_upgrade_pending(const std::string& data_dir) {
+  return file_exists(upgrade_directory(data_dir) + kPendingMarker);
+}
+
+Upgrade::Upgrade(const std::string& data_dir, std::string program)
+    : data_dir_(data_dir), directory_(upgrade_directory(data_dir)), program_(std::move(program)) {}
 
 bool Upgrade::lock() {
   lock_.reset(::open(directory_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
@@ -88,13 +113,12 @@ Result<void> Upgrade::begin(Scope scope) {
     if (!scope.state || !file_exists(data_dir_ + name)) continue;
     SKIFF_CHECK(copy_durably(data_dir_ + name, directory_ + name));
   }
-  if (!scope.program) SKIFF_CHECK(files::write_private(directory_ + kSameProgramMarker, ""));
+  SKIFF_CHECK(scope.program ? keep_previous_binary(program_)
+                            : files::write_private(directory_ + kSameProgramMarker, ""));
   return files::write_private(directory_ + kPendingMarker, "");
 }
 
-bool Upgrade::pending() const { return file_exists(directory_ + kPendingMarker); }
-
-Result<void> Upgrade::roll_back(const std::string& program) {
+Result<void> Upgrade::roll_back() {
   if (!pending()) {
     SKIFF_CHECK(files::rename_durably(directory_ + kConfirmedMarker, directory_ + kPendingMarker));
   }
@@ -110,7 +134,7 @@ Result<void> Upgrade::roll_back(const std::string& program) {
     }
   }
   if (!file_exists(directory_ + kSameProgramMarker)) {
-    SKIFF_CHECK(replace_with_link(previous_program(program), program));
+    SKIFF_CHECK(replace_with_link(previous_program(program_), program_));
   }
   if (!file_exists(saved_copy(directory_, kEnvironmentFile))) ::unlink(kEnvironmentFile);
   for (const char* path : kSettingsFiles) SKIFF_CHECK(restore_settings(directory_, path));
@@ -120,13 +144,15 @@ Result<void> Upgrade::roll_back(const std::string& program) {
 
 void Upgrade::finish() {
   confirm_upgrade(data_dir_);  // first, so that a pending upgrade always has all its files
+  if (pending()) return;
+  restore_or_remove_older_binary(program_);
   std::error_code ec;
-  if (!pending()) fs::remove_all(directory_, ec);
+  fs::remove_all(directory_, ec);
 }
 
 void confirm_upgrade(const std::string& data_dir) {
+  if (!is_upgrade_pending(data_dir)) return;
   const std::string directory = upgrade_directory(data_dir);
-  if (!file_exists(directory + kPendingMarker)) return;
   const Result<void> done =
       files::rename_durably(directory + kPendingMarker, directory + kConfirmedMarker);
   if (!done) log::error("install", "failed to confirm the upgrade", {{"error", done.error()}});

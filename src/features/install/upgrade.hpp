@@ -16,33 +16,40 @@ inline constexpr const char* kPackagedProgram = "/usr/lib/skiff/skiff";
 
 // Where an upgrade keeps the binary that it replaces.
 inline std::string previous_program(const std::string& program) { return program + ".previous"; }
+// Where an upgrade keeps the former previous_program() until it has succeeded.
+inline std::string older_program(const std::string& program) { return program + ".older"; }
+
+// Whether a new version has yet to complete a start.
+bool is_upgrade_pending(const std::string& data_dir);
 
 // DATA_DIR/before-upgrade: what is needed to undo an upgrade. Locked while this object exists, once
 // lock() or begin() has succeeded.
 class Upgrade {
  public:
-  explicit Upgrade(const std::string& data_dir);
+  // `program` is the service's binary.
+  Upgrade(const std::string& data_dir, std::string program);
 
   // Returns false if another process is upgrading.
   bool lock();
   // What a rollback restores besides the configuration.
   struct Scope {
     bool state = false;
-    bool program = false;  // previous_program() must be the service's binary
+    bool program = false;  // begin() then links it to previous_program()
   };
   // Saves what a rollback needs; the upgrade is then pending. The service must be stopped.
   Result<void> begin(Scope scope);
-  // Whether the new version has yet to complete a start.
-  bool pending() const;
-  // Restores what begin() covered, where `program` is the service's binary. The service must be
-  // stopped. If this is interrupted, the upgrade is pending and the call can be repeated.
-  Result<void> roll_back(const std::string& program);
-  // Keeps the installed version, and removes the saved files.
+  bool pending() const { return is_upgrade_pending(data_dir_); }
+  // Restores what begin() covered. The service must be stopped. If this is interrupted, the upgrade
+  // is pending and the call can be repeated.
+  Result<void> roll_back();
+  // Keeps the installed version, and removes the saved files. If that is the version from before
+  // begin(), previous_program() is restored too.
   void finish();
 
  private:
   std::string data_dir_;
   std::string directory_;
+  std::string program_;
   UniqueFd lock_;
 };
 

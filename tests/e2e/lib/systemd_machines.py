@@ -10,6 +10,7 @@ from harness import check, wait_for
 from machines import PREPARE, Machine, make_bridge
 from private_host import PrivateCgroups
 
+OVERRIDE = "/run/systemd/system/skiff.service.d/override.conf"
 ENTER_CGROUPS = """
 for root in /sys/fs/cgroup/*; do mkdir $root/{name}; echo 0 > $root/{name}/cgroup.procs; done
 exec "$@"
@@ -22,7 +23,7 @@ for place in /var/log /etc/systemd/system /sys/fs/cgroup; do mount -t tmpfs -o m
 mount --bind /proc/sys/net /proc/sys/net && mount --rbind /proc/sys /proc/sys && mount -o remount,bind,ro /proc/sys
 for file in /proc/cgroups /dev/console /dev/kmsg; do [ ! -e $file ] || mount --bind /dev/null $file; done
 echo {name} > /etc/hostname
-ln -sf {root}/usr/bin/systemctl /usr/local/bin/
+ln -sf {root}/usr/bin/systemctl {root}/usr/bin/systemd-run /usr/local/bin/
 cd /run/systemd/system
 for target in default multi-user sysinit; do echo '[Unit]' > $target.target; done
 mkdir skiff.service.d
@@ -56,6 +57,15 @@ class SystemdMachine(Machine):
         (self.systemd,) = harness.children_of(self.holder.pid)
         self.prefix = ["nsenter", "-t", str(self.systemd), "-m", "-n", "-u", "-p", "-C", f"--wd={self.home}"]
         wait_for("systemd", lambda: self.shell("systemctl show -p Version || true"), 60)
+
+    def override_service(self, line=""):
+        """Adds a line to skiff.service, in place of that of the last call."""
+        self.shell(f"printf '[Service]\\n{line}\\n' > {OVERRIDE}; systemctl daemon-reload")
+
+    def fail_with_new_binary(self, good="/usr/local/bin/skiff"):
+        """The service starts only with the content that `good` has now."""
+        self.shell(f"cp {good} {self.home}/good")
+        self.override_service(f"ExecStartPre=cmp -s /usr/local/bin/skiff {self.home}/good")
 
     def path(self, name):
         """The name of one of its files outside the machine."""

@@ -205,8 +205,8 @@ def a_failed_package_upgrade_is_rolled_back():
     with pod_events(""):
         # The service fails for as long as the binary is the new copy.
         machine.run(
-            f"""mkdir /etc/systemd/system/skiff.service.d
-            printf '[Service]\\nExecStartPre=test {PACKAGED} -ef {PACKAGED}.previous\\n' > /etc/systemd/system/skiff.service.d/fail.conf
+            f"""mkdir /etc/systemd/system/skiff.service.d; ln -f {PACKAGED} /usr/local/good
+            printf '[Service]\\nExecStartPre=test {PACKAGED} -ef /usr/local/good\\n' > /etc/systemd/system/skiff.service.d/fail.conf
             dpkg --admindir /tmp/dpkg -i {machine.home}/package/skiff_*.deb 2>&1 | tee /dev/stderr | grep 'rolled back to the previous'
             rm -r /etc/systemd/system/skiff.service.d; dpkg --admindir /tmp/dpkg --configure skiff"""
         )
@@ -284,7 +284,7 @@ def prepare_upgrade():
     """Makes /tmp/old a copy of the installed binary, and /tmp/new one that differs from it."""
     machine.run(
         f"""test -e {INSTALLED} || {binary()} install
-        cp {INSTALLED} /tmp/old; cp /tmp/old /tmp/new; echo >> /tmp/new; sync"""
+        cp {INSTALLED} /tmp/old; cp /tmp/old /tmp/new; echo >> /tmp/new; ln -f {INSTALLED} /usr/local/good; sync"""
     )
 
 
@@ -300,7 +300,7 @@ def a_failed_upgrade_is_rolled_back():
         # The service fails for as long as the binary differs from the installed one.
         machine.run(
             f"""mkdir /etc/systemd/system/skiff.service.d
-            printf '[Service]\\nExecStartPre=test {INSTALLED} -ef {INSTALLED}.previous\\n' > /etc/systemd/system/skiff.service.d/fail.conf
+            printf '[Service]\\nExecStartPre=test {INSTALLED} -ef /usr/local/good\\n' > /etc/systemd/system/skiff.service.d/fail.conf
             /tmp/new install 2>&1 | tee /dev/stderr | grep 'rolled back to the previous version'
             rm -r /etc/systemd/system/skiff.service.d; systemctl daemon-reload; cmp /tmp/old {INSTALLED}"""
         )
@@ -452,7 +452,7 @@ def a_hardened_installation_is_upgraded_and_rolled_back():
     # Only the control plane fails, for as long as the binary differs from the installed one.
     machine.run(
         f"""mkdir /etc/systemd/system/{CONTROL_PLANE}.service.d
-        printf '[Service]\\nExecStartPre=test {INSTALLED} -ef {INSTALLED}.previous\\n' > /etc/systemd/system/{CONTROL_PLANE}.service.d/fail.conf
+        printf '[Service]\\nExecStartPre=test {INSTALLED} -ef /usr/local/good\\n' > /etc/systemd/system/{CONTROL_PLANE}.service.d/fail.conf
         /tmp/new install -- --https-port 7443 2>&1 | tee /dev/stderr | grep 'rolled back to the previous version'
         rm -r /etc/systemd/system/{CONTROL_PLANE}.service.d; cmp /tmp/old {INSTALLED}
         test -z "$(grep -l :7443 /etc/skiff.kubeconfig /etc/skiff.yaml; grep 7443 /etc/{CONTROL_PLANE}.yaml)"

@@ -29,7 +29,6 @@ cluster = SystemdMachines(*NAMES)
 machines = dict(zip(NAMES, cluster.all))
 first = machines["one"]
 INSTALLED = "/usr/local/bin/skiff"
-FAULT = "/run/systemd/system/skiff.service.d/fail.conf"
 seen = {}
 
 
@@ -81,8 +80,8 @@ def a_cluster_runs_pods():
     seen["containers"] = wait_for("the pods", containers, 60)
 
 
-def run_pod(node, version, **spec):
-    """Returns the phase and the log of a pod like those of the controller."""
+def create_pod(node, version, **spec):
+    """Creates a pod like those of the controller."""
     plans = (harness.ROOT / "configs/upgrade-plans.yaml").read_text()
     container = {
         "image": re.search(r"image: (\S+)", plans)[1] + ":" + version,
@@ -94,6 +93,11 @@ def run_pod(node, version, **spec):
     }
     spec = {"hostPID": True, "hostNetwork": True, "volumes": [{"name": "host", "hostPath": {"path": "/"}}], **spec}
     create(busybox_pod("upgrade", container=container, nodeName=node, restartPolicy="Never", **spec))
+
+
+def run_pod(node, version, **spec):
+    """Returns the pod's phase and log."""
+    create_pod(node, version, **spec)
     try:
         phase = wait_for("the end", lambda: {get("pod upgrade")["status"]["phase"]} & {"Succeeded", "Failed"}, 240, 1)
     except harness.Failure:
@@ -163,8 +167,8 @@ def a_pod_without_the_processes_of_the_host_is_refused():
 
 def a_failed_upgrade_is_rolled_back():
     servers = [machines[name] for name in PLANS["skiff-servers"]]
-    for server in servers:  # the service fails for as long as its binary is a new one
-        server.shell(f"printf '[Service]\\nExecStartPre=test {INSTALLED} -ef {INSTALLED}.previous\\n' > {FAULT}")
+    for server in servers:
+        server.fail_with_new_binary()
     before = service_processes()
     if CONTROLLER:
         set_version("skiff-servers", "0.1.1")
@@ -177,7 +181,7 @@ def a_failed_upgrade_is_rolled_back():
     check(len(service_processes().items() - before.items()) == 1, "it did not stop at the first server")
     check(set(releases().values()) == {"0.1.0"}, releases())
     for server in servers:
-        server.shell(f"rm {FAULT}")
+        server.override_service()
     if CONTROLLER:
         first.shell(from_guide("annotate"))
 
@@ -201,9 +205,32 @@ def agents_and_then_servers_go_back():
     move("0.1.0", "skiff-agents", "skiff-servers")
 
 
+def a_failed_rollback_keeps_the_binary_from_before():
+    agent = machines["agent"]
+    agent.fail_with_new_binary()
+    agent.shell(f"{INSTALLED}.previous install 2>&1 | grep 'rolled back'")
+    agent.override_service()
+    check(agent.shell(f"tail -c 5 {INSTALLED}.previous") == "0.1.1", "the binary from before is lost")
+
+
 def the_binary_from_before_can_be_installed_by_hand():
     machines["agent"].shell(f"{INSTALLED}.previous install")
     check(releases()["agent"] == "0.1.1", releases())
+
+
+def the_upgrade_continues_if_its_pod_is_killed():
+    agent = machines["agent"]
+    # The kubelet runs until it has removed the pod.
+    agent.override_service('ExecStop=sh -c "until test -e /run/proceed; do sleep 0.1; done"')
+    create_pod("agent", "0.1.0", terminationGracePeriodSeconds=1)
+    wait_for("the stop", lambda: "deactivating" in agent.shell("systemctl is-active skiff || true"), 60)
+    kubectl("delete pod upgrade")
+    phase, log = run_pod("agent", "0.1.1")  # still installed, but about to be replaced
+    check(phase == "Failed" and "skiff-upgrade.service" in log, log)
+    agent.shell("touch /run/proceed")
+    wait_for("the end", lambda: agent.shell("systemctl is-active skiff-upgrade || true") == "inactive\n", 120)
+    check(releases()["agent"] == "0.1.0", releases())
+    check(agent.shell(f"echo {INSTALLED}.*") == f"{INSTALLED}.previous\n", "temporary files are left")
 
 
 def another_kind_of_installation_is_refused():
@@ -219,7 +246,9 @@ STEPS = [
     a_failed_upgrade_is_rolled_back,
     servers_and_then_agents_are_upgraded,
     agents_and_then_servers_go_back,
+    a_failed_rollback_keeps_the_binary_from_before,
     the_binary_from_before_can_be_installed_by_hand,
+    the_upgrade_continues_if_its_pod_is_killed,
     another_kind_of_installation_is_refused,
 ]
 sys.exit(harness.run_steps("fleet_upgrade", STEPS, cluster))

@@ -164,6 +164,7 @@ def failed_upgrades_roll_back():
         check("7444" not in harness.text_of("/etc/skiff.yaml"), "the settings were not rolled back")
         check(done.returncode == 1 and "rolled back to the previous version" in done.stderr, done.stdout + done.stderr)
         check(pathlib.Path("/usr/local/bin/skiff").read_bytes() == before, "the version before is back")
+        check(filecmp.cmp(SKIFF, "/usr/local/bin/skiff.previous"), "the previous release is lost")
         check(kubectl("get", "configmap", "kept", "-o", "jsonpath={.data.a}").stdout == "b", "the state")
         wait_for("the same pod", lambda: running() == pod)
 
@@ -196,6 +197,7 @@ def interrupted_upgrades_roll_back_at_the_next_start():
             f"killed at rename {renames}: the broken version stays",
         )
         check("7444" not in harness.text_of("/etc/skiff.yaml"), f"killed at rename {renames}: the new settings stay")
+        check(filecmp.cmp(SKIFF, "/usr/local/bin/skiff.previous"), f"killed at rename {renames}: previous is lost")
         wait_for(f"the state after rename {renames}", lambda: kubectl("get", "configmap", "kept").returncode == 0)
     wait_for("the same pod", lambda: running() == pod)
 
@@ -233,7 +235,6 @@ def nothing_is_left():
     check(data.is_symlink(), "the administrator's symlink was removed")
     for path in (
         "/usr/local/bin/skiff",
-        "/usr/local/bin/skiff.previous",
         "/etc/skiff.yaml",
         "/etc/skiff.env",
         "/etc/systemd/system/skiff.service",
@@ -241,6 +242,7 @@ def nothing_is_left():
         harness.state_dir(data),
     ):
         check(not os.path.exists(path), path)
+    check(not list(pathlib.Path("/usr/local/bin").glob("skiff.*")), "other binaries")
     left = subprocess.run(["ip", "-o", "link"], capture_output=True, text=True).stdout
     check("skiff" not in left and "skf" not in left, left)
     check("skiff" not in subprocess.run(["nft", "list", "tables"], capture_output=True, text=True).stdout, "rules")
