@@ -13,10 +13,9 @@ namespace skiff::install {
 // thread starts.
 Result<void> enter_host(const std::string& root);
 
-// Runs this binary's `install` with `args` and `--host-root /` as skiff-upgrade.service, and waits
-// for it. It writes to this process' output, and continues if the pod is killed, which would
-// otherwise leave the node's service stopped. Fails if that unit is running. Call after
-// enter_host().
+// Runs this binary's `install` with `args` and `--host-root /` as skiff-upgrade-PID.service, and
+// waits for it. It writes to this process' output, and continues if the pod is killed, which would
+// otherwise leave the node's service stopped. Call after enter_host().
 Result<void> install_in_transient_unit(std::vector<std::string> args);
 
 // Whether the installed binary has the content of this process' own.

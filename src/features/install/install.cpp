@@ -325,13 +325,10 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
   // The copy of the state guards against a faulty new version. A Raft member must keep what it has
   // acknowledged, however, and a hardened control plane's files are not root's to handle.
   scope.state = !agent && !fs::exists(data_dir + "/server.json", ec);
-  // Without a quorum no version becomes ready, and a rollback would prevent the repair of one
-  // server after another.
-  bool may_lack_quorum = false;
-  if (requested.has_server() && !scope.state) {
-    auto probing = probe_api(env, requested.kubeconfig(), "/readyz/store");
-    may_lack_quorum = !co_await std::move(probing);
-  }
+  // Without a quorum no version becomes ready. If a manual rollback were then undone, servers could
+  // not be repaired one after another.
+  const bool keep_if_live = requested.has_server() && !scope.state &&
+                            fs::equivalent(kOwnProgram, previous_program(path), ec);
   Upgrade upgrade(data_dir, path);
   Result<void> begun = service->stop();
   if (begun) begun = upgrade.begin(scope);
@@ -349,15 +346,14 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
     upgrade.finish();
     co_return done;
   }
-  if (may_lack_quorum) {
+  if (keep_if_live) {
     auto probing = probe_api(env, requested.kubeconfig(), "/livez");
     if (co_await std::move(probing)) {
       upgrade.finish();
       if (service->is_hardened()) SKIFF_CO_CHECK(service->restart());
       co_return unavailable(
-          "this version runs but is not ready; it stays installed, because the server was not "
-          "ready before either. If there is no quorum, continue with the next server; otherwise "
-          "see skiff status");
+          "the previous version is installed and runs, but is not ready. If there is no quorum, "
+          "continue with the next server; otherwise see skiff status");
     }
   }
   SKIFF_CO_CHECK(service->stop());
@@ -567,6 +563,8 @@ int install_main(std::vector<std::string> args) {
   if (recover) return exit_code_of(recover_upgrade(nullptr, installer));
   // A lost terminal must not leave the service stopped. Unlike SIG_IGN, a handler is not inherited.
   ::signal(SIGHUP, [](int) {});
+  InstallLock lock;
+  if (const Result<void> locked = lock.acquire(); !locked) return exit_code_of(locked);
   const auto service = ServiceManager::find();
   const Result<void> recovered =
       service ? recover_upgrade(service->get(), installer) : service.error();

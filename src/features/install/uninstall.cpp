@@ -93,6 +93,8 @@ Task<Result<void>> uninstall(Env env, UninstallArguments arguments) {
   SKIFF_CO_TRY(arguments.data_dir, data_dir_to_uninstall(arguments.data_dir));
   const std::string data_dir = arguments.data_dir;
   if (!arguments.keep_data) SKIFF_CO_CHECK(confirm_data_deletion(arguments));
+  InstallLock lock;
+  if (install_record().exists()) SKIFF_CO_CHECK(lock.acquire());
   // Under another init system, the administrator stops skiff.
   if (const auto service = ServiceManager::find()) SKIFF_CO_CHECK((*service)->remove());
   const bool stopped = co_await process::lock_data_dir(env.clock, data_dir);

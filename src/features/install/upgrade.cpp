@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <sys/file.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <filesystem>
@@ -18,6 +19,7 @@ namespace {
 
 namespace fs = std::filesystem;
 
+constexpr const char* kInstallLockFile = "/run/skiff-install.lock";
 // The marker is renamed between these two names, which needs no free space.
 constexpr const char* kPendingMarker = "/pending";
 constexpr const char* kConfirmedMarker = "/confirmed";
@@ -89,6 +91,23 @@ Result<void> restore_settings(const std::string& directory, const char* path) {
 }
 
 }  // namespace
+
+InstallLock::~InstallLock() {
+  if (file_) ::unlink(kInstallLockFile);
+}
+
+Result<void> InstallLock::acquire() {
+  UniqueFd file(::open(kInstallLockFile, O_RDWR | O_CREAT | O_CLOEXEC, 0600));
+  if (!file) return errno_error(errno, std::string("failed to open ") + kInstallLockFile);
+  // The last holder may have removed the file since it was opened here.
+  struct stat status {};
+  if (::flock(file.get(), LOCK_EX | LOCK_NB) != 0 || ::fstat(file.get(), &status) != 0 ||
+      status.st_nlink == 0) {
+    return Error{Code::conflict, "another skiff install or uninstall is in progress"};
+  }
+  file_ = std::move(file);
+  return {};
+}
 
 bool is_upgrade_pending(const std::string& data_dir) {
   return file_exists(upgrade_directory(data_dir) + kPendingMarker);

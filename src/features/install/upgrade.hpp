@@ -19,6 +19,18 @@ inline std::string previous_program(const std::string& program) { return program
 // Where an upgrade keeps the former previous_program() until it has succeeded.
 inline std::string older_program(const std::string& program) { return program + ".older"; }
 
+// Lets one `skiff install` or `skiff uninstall` at a time change the service. Released with this
+// object. `install --recover` runs within their restarts, and uses Upgrade::lock() instead.
+class InstallLock {
+ public:
+  ~InstallLock();
+  // Fails with Code::conflict if another process has the lock.
+  Result<void> acquire();
+
+ private:
+  UniqueFd file_;
+};
+
 // Whether a new version has yet to complete a start.
 bool is_upgrade_pending(const std::string& data_dir);
 

@@ -218,7 +218,7 @@ def the_binary_from_before_can_be_installed_by_hand():
     check(releases()["agent"] == "0.1.1", releases())
 
 
-def the_upgrade_continues_if_its_pod_is_killed():
+def the_upgrade_outlives_its_pod_and_excludes_others():
     agent = machines["agent"]
     # The kubelet runs until it has removed the pod.
     agent.override_service('ExecStop=sh -c "until test -e /run/proceed; do sleep 0.1; done"')
@@ -226,9 +226,11 @@ def the_upgrade_continues_if_its_pod_is_killed():
     wait_for("the stop", lambda: "deactivating" in agent.shell("systemctl is-active skiff || true"), 60)
     kubectl("delete pod upgrade")
     phase, log = run_pod("agent", "0.1.1")  # still installed, but about to be replaced
-    check(phase == "Failed" and "skiff-upgrade.service" in log, log)
+    check(phase == "Failed" and "in progress" in log, log)
+    for command in "skiff install", f"{INSTALLED}.previous install", "skiff uninstall --yes":
+        agent.shell(f"{command} 2>&1 | grep 'in progress'")
     agent.shell("touch /run/proceed")
-    wait_for("the end", lambda: agent.shell("systemctl is-active skiff-upgrade || true") == "inactive\n", 120)
+    wait_for("the end", lambda: not agent.shell("systemctl list-units --no-legend 'skiff-upgrade-*'"), 120)
     check(releases()["agent"] == "0.1.0", releases())
     check(agent.shell(f"echo {INSTALLED}.*") == f"{INSTALLED}.previous\n", "temporary files are left")
 
@@ -248,7 +250,7 @@ STEPS = [
     agents_and_then_servers_go_back,
     a_failed_rollback_keeps_the_binary_from_before,
     the_binary_from_before_can_be_installed_by_hand,
-    the_upgrade_continues_if_its_pod_is_killed,
+    the_upgrade_outlives_its_pod_and_excludes_others,
     another_kind_of_installation_is_refused,
 ]
 sys.exit(harness.run_steps("fleet_upgrade", STEPS, cluster))
