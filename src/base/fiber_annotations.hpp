@@ -48,9 +48,11 @@ class FiberAnnotations {
     loop_ = __tsan_get_current_fiber();
     __tsan_switch_to_fiber(fiber_, 0);
   }
-  [[gnu::no_sanitize_thread]] void leaving_fiber(bool) { __tsan_switch_to_fiber(loop_, 0); }
+  [[gnu::no_sanitize_thread]] void entered_loop() { __tsan_switch_to_fiber(loop_, 0); }
+  // The loop makes both switches, because a finished fiber still returns from functions. That would
+  // underflow the loop's shadow stack.
   void entered_fiber() {}
-  void entered_loop() {}
+  void leaving_fiber(bool) {}
 
  private:
   void* fiber_ = __tsan_create_fiber(0);

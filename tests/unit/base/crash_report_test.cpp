@@ -56,7 +56,11 @@ std::string crash_report_of(void (*crash)()) {
   REQUIRE(::waitpid(child, &status, 0) == child);
   const auto text = files::read(path);
   ::unlink(path.c_str());
+#if defined(__SANITIZE_THREAD__)  // it ignores SA_NODEFER, so the handler exits
+  CHECK((WIFSIGNALED(status) || WEXITSTATUS(status) > 128));
+#else
   CHECK(WIFSIGNALED(status));
+#endif
   REQUIRE(text.has_value());
   return *text;
 }
