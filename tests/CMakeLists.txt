@@ -55,7 +55,7 @@ list(REMOVE_ITEM support ${checkers})
 add_library(skiff_support_store STATIC ${checkers})
 target_include_directories(skiff_support_store PUBLIC ${CMAKE_SOURCE_DIR}/tests)
 target_link_libraries(skiff_support_store PUBLIC skiff_base)
-target_precompile_headers(skiff_support_store REUSE_FROM skiff_test_pch)
+target_compile_options(skiff_support_store PRIVATE -O2)  # the search dominates the time of unit.store
 add_library(skiff_test_support STATIC ${support})
 target_include_directories(skiff_test_support PUBLIC ${CMAKE_SOURCE_DIR}/tests)
 target_link_libraries(skiff_test_support PUBLIC skiff_client)
