@@ -272,11 +272,11 @@ def check_policies_fail_closed(statuses):
 def stored_objects():
     check_policies_fail_closed({413, 429})
     fill(CORE + "configmaps")
-    check(
-        "low on memory"
-        in expect(429, "POST", CORE + "configmaps", {"metadata": {"name": "a"}, "data": LARGE})["message"],
-        "the reason",
-    )
+    # The server measures its memory, so more objects can fit after a refusal, once it has trimmed its heap.
+    more = {"metadata": {"generateName": "more-"}, "data": LARGE}
+    responses = (cluster.request("POST", CORE + "configmaps", more) for _ in range(50))
+    refusal = next((body for status, body in responses if status != 201), {})
+    check(refusal.get("code") == 429 and "low on memory" in refusal["message"], f"the refusal: {refusal}")
     check_policies_fail_closed({429})
     check(send("GET", CORE + "configmaps") == 200, "a JSON list is not served")
     expect(201, "POST", "/api/v1/namespaces/kube-public/configmaps", {"metadata": {"name": "small-namespace"}})
