@@ -379,7 +379,8 @@ Result<void> recover_upgrade(ServiceManager* service, Installer installer) {
     return {};
   }
   SKIFF_CHECK(upgrade.roll_back());
-  std::fprintf(stderr, "skiff install: rolled back an interrupted upgrade; run it again\n");
+  std::fprintf(stderr, "skiff install: rolled back an interrupted upgrade%s\n",
+               service == nullptr ? "; run it again" : "");
   return service != nullptr ? restart_services(*service) : Result<void>();
 }
 
