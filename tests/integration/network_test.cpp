@@ -219,7 +219,9 @@ TEST_CASE("a flushed table is rebuilt, and a restart does not interrupt traffic"
   nft::Batch flush(nft::Family::ipv4, "skiff-proxy");
   flush.delete_table();
   REQUIRE(nft::commit(**socket, std::move(flush)).has_value());
-  CHECK(lab::send_request(c.client, "10.43.0.10", 80, 300).error != 0);
+  // From another pod: the untranslated conntrack entry stays, and would match a later connection
+  // from the same source port.
+  CHECK(lab::send_request(c.pods[2], "10.43.0.10", 80, 300).error != 0);
   c.put_slice("web", {0, 1, 2});
   c.settle();
   CHECK(lab::count_responses(c.client, "10.43.0.10", 80, 60).size() == 3);
@@ -246,7 +248,10 @@ TEST_CASE("a flushed table is rebuilt, and a restart does not interrupt traffic"
   }
   stop = true;
   c.world.join(load);
-  for (const auto& [name, n] : count) CHECK(name.starts_with("s"));
+  for (const auto& [name, n] : count) {
+    CAPTURE(name, n);
+    CHECK(name.starts_with("s"));
+  }
 }
 
 TEST_CASE("session affinity", "[services]") {
