@@ -80,7 +80,6 @@ Result<void> remove_links(std::vector<std::string>& report) {
 Result<void> remove_table(nft::Family family, const std::string& name) {
   SKIFF_TRY(auto socket, netlink::open_socket(netlink::Protocol::netfilter));
   nft::Batch batch(family, name);
-  batch.add_table();  // makes the deletion succeed if it is missing
   batch.delete_table();
   return nft::commit(*socket, std::move(batch));
 }

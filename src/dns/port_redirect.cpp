@@ -56,14 +56,9 @@ Result<void> commit_redirect(nft::Batch batch) {
   return nft::commit(*socket, std::move(batch));
 }
 
-}  // namespace
+nft::Batch redirect_batch(bool v6) { return {nft::ip_header(v6).family, "skiff-dns"}; }
 
-nft::Batch PortRedirect::delete_batch() const {
-  nft::Batch batch(nft::ip_header(address_.v6).family, "skiff-dns");
-  batch.add_table();  // makes the deletion succeed if it is missing
-  batch.delete_table();
-  return batch;
-}
+}  // namespace
 
 nft::Batch PortRedirect::install_batch() const {
   const nft::IpHeader ip = nft::ip_header(address_.v6);
@@ -73,8 +68,8 @@ nft::Batch PortRedirect::install_batch() const {
   const PortRewrite replies{"replies", nft::Hook::output, nft::kPriorityRaw,
                             ip.source, kSourcePortOffset, kRedirectedPort,
                             port_};
-  nft::Batch batch = delete_batch();
-  batch.add_table();
+  nft::Batch batch = redirect_batch(address_.v6);
+  batch.replace_table();
   for (const PortRewrite& rewrite : {queries, replies}) {
     batch.add_chain(rewrite.chain, nft::BaseChain{"filter", rewrite.hook, rewrite.priority});
     batch.add_rule(rewrite.chain, rewrite_rule(rewrite, address_, IPPROTO_UDP));
@@ -93,7 +88,12 @@ nft::Batch PortRedirect::install_batch() const {
 }
 
 Result<void> PortRedirect::install() const { return commit_redirect(install_batch()); }
-Result<void> PortRedirect::remove() const { return commit_redirect(delete_batch()); }
+
+Result<void> PortRedirect::remove() const {
+  nft::Batch batch = redirect_batch(address_.v6);
+  batch.delete_table();
+  return commit_redirect(std::move(batch));
+}
 
 Result<void> PortRedirect::delete_stale_flows() const {
   SKIFF_TRY(auto conntrack, netlink::Conntrack::open());

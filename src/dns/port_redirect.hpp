@@ -32,7 +32,6 @@ class PortRedirect {
   Task<void> repair_on_change(Env env) const;
 
  private:
-  nft::Batch delete_batch() const;
   nft::Batch install_batch() const;
 
   netlink::IpAddress address_;

@@ -131,9 +131,7 @@ void write_port(nft::Batch& batch, const Port& port, bool add) {
 
 nft::Batch anti_spoofing_table(const std::vector<Port>& ports) {
   nft::Batch batch(nft::Family::bridge, kTable);
-  batch.add_table();
-  batch.delete_table();
-  batch.add_table();
+  batch.replace_table();
   batch.add_set({.name = "macs", .key = {Part::ifname, Part::mac}});
   batch.add_set({.name = "senders", .key = {Part::ifname, Part::ipv4}});
   batch.add_set({.name = "senders6", .key = {Part::ifname, Part::ipv6}});

@@ -46,9 +46,7 @@ nft::Batch masquerade_table(const Options& options, const Prefix& pod_cidr) {
   const nft::Reg r{0};
   const nft::IpHeader ip = nft::ip_header(pod_cidr.address.v6);
   nft::Batch batch(ip.family, options.table);
-  batch.add_table();
-  batch.delete_table();
-  batch.add_table();
+  batch.replace_table();
 
   batch.add_chain("postrouting",
                   nft::BaseChain{"nat", nft::Hook::postrouting, nft::kPrioritySrcnat});

@@ -236,7 +236,6 @@ struct PolicyController::State {
       const nft::Changes changes = full_sync ? table.take_everything() : table.take_changes();
       changes.write(batch);
     } else if (full_sync) {  // clean up after a previous run
-      batch.add_table();
       batch.delete_table();
     }
     return batch;

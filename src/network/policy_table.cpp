@@ -106,13 +106,19 @@ bool count_reference(std::map<std::string, std::size_t>& references, const std::
   return references.empty() || (before == 1) != (references.size() == 1);
 }
 
+// Adds the verdict for a pod's address to the map "ingress" or "egress".
+void add_dispatch(nft::Items& items, const std::string& map, const IpAddress& address,
+                  nft::Verdict verdict) {
+  netlink::Bytes key;
+  nft::append_address(key, address);
+  items.elements[{map, key}] = {{}, std::move(verdict)};
+  items.elements[{"isolated-" + map, key}] = {};
+}
+
 nft::Items drop_all_traffic(const IpAddress& address) {
   nft::Items items;
-  for (const char* map : {"ingress", "egress"}) {
-    Slot slot{map, {}};
-    nft::append_address(slot.key, address);
-    items.elements[std::move(slot)] = {{}, nft::Verdict{nft::Verdict::Type::drop, ""}};
-  }
+  for (const char* map : {"ingress", "egress"})
+    add_dispatch(items, map, address, {nft::Verdict::Type::drop, ""});
   return items;
 }
 
@@ -141,11 +147,11 @@ void allow_ndp(nft::Batch& batch) {
 
 void write_base_rules(nft::Batch& batch, const nft::IpHeader& ip) {
   using nft::Part;
-  batch.add_table();
-  batch.delete_table();
-  batch.add_table();
+  batch.replace_table();
   batch.add_set({.name = "egress", .key = {ip.part}, .verdicts = true});
   batch.add_set({.name = "ingress", .key = {ip.part}, .verdicts = true});
+  batch.add_set({.name = "isolated-egress", .key = {ip.part}});
+  batch.add_set({.name = "isolated-ingress", .key = {ip.part}});
   batch.add_set({.name = "selves", .key = {ip.part, ip.part}});
   batch.add_set({.name = "peers", .key = {Part::mark, ip.part}});
   batch.add_set({.name = "named", .key = {Part::mark, ip.part, Part::protocol, Part::port}});
@@ -178,9 +184,13 @@ void write_base_rules(nft::Batch& batch, const nft::IpHeader& ip) {
       dispatch.meta(nft::Meta::skuid, Reg{0})
           .compare_u32(Compare::eq, Reg{0}, sys::kIngressProxyUid);
     }
-    dispatch.payload(Base::network, egress ? ip.source : ip.destination, ip.size, Reg{0})
-        .verdict_map(egress ? "egress" : "ingress", Reg{0});
-    batch.add_rule(name, dispatch);
+    dispatch.payload(Base::network, egress ? ip.source : ip.destination, ip.size, Reg{0});
+    const std::string map = egress ? "egress" : "ingress";
+    batch.add_rule(name, Rule(dispatch).verdict_map(map, Reg{0}));
+    // During a commit that moves a pod to another chain, a packet may find no element in the map,
+    // or a chain that has no rules yet.
+    batch.add_rule(
+        name, dispatch.in_set("isolated-" + map, Reg{0}).verdict({nft::Verdict::Type::drop, ""}));
   }
 }
 
@@ -424,9 +434,8 @@ void PolicyTable::isolate_pod(const NamespacedName& key, const PolicyPod& pod, D
   nft::RulesPtr& cached = chains_[name];
   if (!cached) cached = std::make_shared<const std::vector<Rule>>(std::move(rules));
   items.chains[name] = cached;
-  Slot slot{direction == Direction::in ? "ingress" : "egress", {}};
-  nft::append_address(slot.key, pod.address);
-  items.elements[std::move(slot)] = {{}, nft::Verdict{nft::Verdict::Type::jump, name}};
+  add_dispatch(items, direction == Direction::in ? "ingress" : "egress", pod.address,
+               {nft::Verdict::Type::jump, name});
   Slot self{"selves", {}};
   nft::append_address(self.key, pod.address);
   nft::append_address(self.key, pod.address);

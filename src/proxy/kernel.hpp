@@ -45,7 +45,6 @@ struct Kernel {
   void remove_table(const std::string& name) {
     for (const bool v6 : {false, true}) {
       nft::Batch batch(nft::ip_header(v6).family, name);
-      batch.add_table();
       batch.delete_table();
       (void)apply(std::move(batch));
     }

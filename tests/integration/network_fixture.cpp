@@ -203,6 +203,23 @@ Answer UdpClient::send_request(const std::string& address, std::uint16_t port, i
   return parse({buffer.data(), static_cast<std::size_t>(n)});
 }
 
+UdpFlood::UdpFlood(const Namespace& from, const std::string& address, std::uint16_t port)
+    : thread_([this, &from, to = address_of(address, port)](const std::stop_token& token) {
+        from.run([&] {
+          const int fd = open_socket(SOCK_DGRAM);
+          while (!token.stop_requested())
+            (void)::sendto(fd, "?", 1, 0, reinterpret_cast<const sockaddr*>(&to), sizeof to);
+          answered_ = wait_for(fd, POLLIN, 100);
+          ::close(fd);
+        });
+      }) {}
+
+bool UdpFlood::stop() {
+  thread_.request_stop();
+  thread_.join();
+  return answered_;
+}
+
 std::map<std::string, int> count_responses(const Namespace& from, const std::string& address,
                                            std::uint16_t port, int times) {
   std::map<std::string, int> count;

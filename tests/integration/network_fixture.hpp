@@ -73,6 +73,18 @@ class UdpClient {
   int fd_ = -1;
 };
 
+// Sends datagrams to a Server as fast as possible, from its own thread.
+class UdpFlood {
+ public:
+  UdpFlood(const Namespace& from, const std::string& address, std::uint16_t port);
+  // Stops sending. Returns whether the server has answered.
+  bool stop();
+
+ private:
+  bool answered_ = false;
+  std::jthread thread_;
+};
+
 // Returns the number of responses from each server.
 std::map<std::string, int> count_responses(const Namespace& from, const std::string& address,
                                            std::uint16_t port, int times);

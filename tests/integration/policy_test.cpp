@@ -1,5 +1,8 @@
 // Tests NetworkPolicies with real packets, as connectivity truth tables.
+#include <catch2/generators/catch_generators.hpp>
+
 #include "network_cluster.hpp"
+#include "skiff/linux/nftables.hpp"
 #include "skiff/network/policies.hpp"
 
 using namespace skiff;
@@ -160,6 +163,70 @@ TEST_CASE("NetworkPolicies allow and deny connections") {
     g.apply("red", "range", head + "ingress: [{ports: [{port: 81, endPort: 90}]}]");
     CHECK(open() == "81");
   }
+}
+
+TEST_CASE("no packet reaches an isolated pod while the rules change") {
+  SKIP_UNLESS_ABLE();
+  PolicyFixture g;
+  g.apply("red", "deny", "podSelector: {}, policyTypes: [Ingress]");
+  const auto pod = g.api.find(client::resources::kPods.at("red", "a"));
+  const auto wait_applied = [&](network::PolicyController& controller) {
+    g.world.io.restart();
+    g.world.io.poll();  // watch events reach the informers
+    REQUIRE(
+        g.world.run(controller.protect(pod, {*IpAddress::parse(g.pod("a").address)})).has_value());
+  };
+  wait_applied(g.policies);
+  lab::UdpFlood flood(g.pod("c").space, g.pod("a").address, 80);
+
+  SECTION("a second policy is created and deleted") {
+    const client::Ref policies{"networking.k8s.io", "v1", "networkpolicies"};
+    for (int i = 0; i < 300; ++i) {
+      g.create(policies,
+               "{metadata: {namespace: red, name: second}, spec: {podSelector: {}, policyTypes: "
+               "[Ingress]}}");
+      wait_applied(g.policies);
+      REQUIRE(g.api.remove_now(policies.at("red", "second")).has_value());
+      wait_applied(g.policies);
+    }
+  }
+  SECTION("the controller restarts") {
+    g.group.cancel();
+    g.world.run(g.group.join());
+    for (int i = 0; i < 100; ++i) {
+      client::InformerFactory informers(g.world.env, g.api);
+      network::PolicyController restarted(g.world.env, informers, PolicyFixture::options());
+      TaskGroup group(g.world.io.get_executor());
+      restarted.start(group);
+      informers.start(group);
+      wait_applied(restarted);
+      group.cancel();
+      g.world.run(group.join());
+    }
+  }
+  CHECK_FALSE(flood.stop());
+}
+
+TEST_CASE("the copy of a table that an interrupted replacement has left is deleted") {
+  SKIP_UNLESS_ABLE();
+  const Namespace home = Namespace::enter_fresh();
+  const lab::Server server(home, "server", 80);
+  const auto socket = netlink::open_socket(netlink::Protocol::netfilter).value();
+  const auto add_dropping_table = [&](const char* name) {
+    nft::Batch batch(nft::Family::ipv4, name);
+    batch.replace_table();
+    batch.add_chain("input", nft::BaseChain{"filter", nft::Hook::input});
+    batch.add_rule("input", nft::Rule().verdict({nft::Verdict::Type::drop, ""}));
+    REQUIRE(nft::commit(*socket, std::move(batch)).has_value());
+  };
+  if (GENERATE(false, true)) add_dropping_table("test");
+  add_dropping_table("test-next");
+  CHECK(lab::send_request(home, "127.0.0.1", 80, 20).error == ETIMEDOUT);
+  nft::Batch batch(nft::Family::ipv4, "test");
+  SECTION("by the next replacement") { batch.replace_table(); }
+  SECTION("with the table") { batch.delete_table(); }
+  REQUIRE(nft::commit(*socket, std::move(batch)).has_value());
+  CHECK(lab::send_request(home, "127.0.0.1", 80).name == "server");
 }
 
 TEST_CASE("a large policy does not affect other namespaces") {

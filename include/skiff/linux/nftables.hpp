@@ -153,7 +153,10 @@ class Batch {
   Batch(Family family, std::string table);
 
   void add_table();  // succeeds if the table exists
+  // Succeeds if the table is missing. Also deletes the copy that an interrupted commit() has left.
   void delete_table();
+  // Starts with an empty table, whether or not it exists. Must be the first operation.
+  void replace_table();
   void add_chain(std::string_view name, const std::optional<BaseChain>& base = std::nullopt,
                  std::string_view comment = "");
   void flush_chain(std::string_view name);
@@ -172,6 +175,8 @@ class Batch {
   Bytes finish();
 
  private:
+  friend class Committer;
+  void write_deletion(std::string_view table);
   void begin(std::uint16_t type, std::uint16_t flags);
   void elements(std::uint16_t type, std::uint16_t flags, std::string_view set,
                 std::span<const Element> elements);
@@ -180,10 +185,15 @@ class Batch {
   netlink::Writer writer_;
   std::size_t operations_ = 0;
   std::uint32_t next_set_id_ = 1;
+  bool replaces_ = false;
 };
 
 // Applies the batch as one transaction. The error names the first refused operation. `bytes`, when
 // given, receives the size of the datagram.
+//
+// A packet that is evaluated while a table is replaced can miss both the old and the new rules. The
+// new rules are therefore also loaded as the table NAME-next for that time, so they must tolerate
+// being applied twice. This blocks for two RCU grace periods (docs/decisions/0030-kernel-state.md).
 Result<void> commit(netlink::Socket& socket, Batch batch, std::size_t* bytes = nullptr);
 
 // Like commit(), but a batch that exceeds the socket's send buffer is applied as several

@@ -1,13 +1,17 @@
 // Batches: nf_tables messages between a begin and an end mark, applied as one transaction.
 #include <fmt/format.h>
+#include <linux/membarrier.h>
 #include <linux/netfilter.h>
 #include <linux/netfilter/nf_tables.h>
 #include <linux/netfilter/nfnetlink.h>
 #include <linux/netlink.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
 #include <cerrno>
 #include <cstring>
 
+#include "firewall/query.hpp"
 #include "skiff/linux/nftables.hpp"
 
 namespace skiff::nft {
@@ -17,6 +21,8 @@ using netlink::Writer;
 
 // A message's nested attribute holds at most 64 KiB; this leaves room for one more element.
 constexpr std::size_t kMaxElementListBytes = 60U << 10U;
+constexpr std::size_t kHeaderBytes = sizeof(nlmsghdr) + sizeof(nfgenmsg);
+constexpr const char* kCopySuffix = "-next";
 
 constexpr std::uint16_t message_type(std::uint16_t kind) {
   return static_cast<std::uint16_t>(NFNL_SUBSYS_NFTABLES << 8U | kind);
@@ -170,10 +176,24 @@ void Batch::add_table() {
   writer_.end_message();
 }
 
+// Adding the table first makes the deletion succeed if it is missing.
+void Batch::write_deletion(std::string_view table) {
+  for (const auto type : {NFT_MSG_NEWTABLE, NFT_MSG_DELTABLE}) {
+    begin(type, type == NFT_MSG_NEWTABLE ? NLM_F_CREATE : 0);
+    writer_.attribute(NFTA_TABLE_NAME, table);
+    writer_.end_message();
+  }
+}
+
 void Batch::delete_table() {
-  begin(NFT_MSG_DELTABLE, 0);
-  writer_.attribute(NFTA_TABLE_NAME, std::string_view(table_));
-  writer_.end_message();
+  write_deletion(table_);
+  write_deletion(table_ + kCopySuffix);
+}
+
+void Batch::replace_table() {
+  write_deletion(table_);
+  add_table();
+  replaces_ = true;
 }
 
 void Batch::add_chain(std::string_view name, const std::optional<BaseChain>& base,
@@ -349,24 +369,16 @@ Result<void> batch_result(ByteView datagram, const Result<netlink::Reply>& reply
   return netlink::kernel_error(first, describe(datagram, first.sequence));
 }
 
-}  // namespace
-
-Result<void> commit(netlink::Socket& socket, Batch batch, std::size_t* bytes) {
-  const Bytes datagram = batch.finish();
-  if (bytes != nullptr) *bytes = datagram.size();
+Result<void> send_whole(netlink::Socket& socket, ByteView datagram) {
   return batch_result(datagram, socket.exchange(datagram, netlink::Until::sent));
 }
 
-Result<void> commit_in_parts(netlink::Socket& socket, Batch batch, std::size_t* bytes) {
+Result<void> send_in_parts(netlink::Socket& socket, ByteView datagram) {
   constexpr std::size_t kPartBytes = 128U << 10U;
-  constexpr std::size_t kDelimiterBytes =
-      sizeof(nlmsghdr) + sizeof(nfgenmsg);  // batch begin or end
-  const Bytes datagram = batch.finish();
-  if (bytes != nullptr) *bytes = datagram.size();
   const auto reply = socket.exchange(datagram, netlink::Until::sent);
   if (reply || datagram.size() <= kPartBytes) return batch_result(datagram, reply);
-  const ByteView begin = ByteView(datagram).first(kDelimiterBytes);
-  const ByteView end = ByteView(datagram).last(kDelimiterBytes);
+  const ByteView begin = datagram.first(kHeaderBytes);
+  const ByteView end = datagram.last(kHeaderBytes);
   for (ByteView rest(begin.end(), end.begin()); !rest.empty();) {
     Bytes part(begin.begin(), begin.end());
     while (!rest.empty() && part.size() < kPartBytes) {
@@ -376,9 +388,76 @@ Result<void> commit_in_parts(netlink::Socket& socket, Batch batch, std::size_t* 
       rest = rest.subspan(header.nlmsg_len);
     }
     part.insert(part.end(), end.begin(), end.end());
-    SKIFF_CHECK(batch_result(part, socket.exchange(part, netlink::Until::sent)));
+    SKIFF_CHECK(send_whole(socket, part));
   }
   return {};
+}
+
+// Waits for an RCU grace period, after which no packet is being evaluated with an earlier ruleset.
+// With nohz_full, the kernel refuses; then only a packet that is delayed for a whole transaction
+// can miss the rules.
+void wait_for_packets() { (void)::syscall(SYS_membarrier, MEMBARRIER_CMD_GLOBAL, 0, 0); }
+
+}  // namespace
+
+// Sends a batch, with a temporary copy of the table if the batch replaces it.
+class Committer {
+ public:
+  using Send = Result<void> (*)(netlink::Socket&, ByteView);
+  Committer(netlink::Socket& socket, Send send) : socket_(socket), send_(send) {}
+
+  Result<void> commit(Batch batch, std::size_t* bytes) {
+    if (bytes != nullptr) *bytes = batch.size() + kHeaderBytes;
+    if (!batch.replaces_) return send_(socket_, batch.finish());
+    const std::string copy = batch.table_ + kCopySuffix;
+    // The copy is larger, so the table may still fit if it does not. Other errors recur below.
+    if (may_exist(batch.family_, batch.table_) && send_(socket_, renamed(batch, copy).finish()))
+      wait_for_packets();
+    Result<void> replaced = send_(socket_, batch.finish());
+    if (!may_exist(batch.family_, copy)) return replaced;
+    wait_for_packets();
+    Batch deletion(batch.family_, copy);
+    deletion.write_deletion(copy);
+    const Result<void> deleted = send_(socket_, deletion.finish());
+    return replaced ? deleted : replaced;
+  }
+
+ private:
+  bool may_exist(Family family, const std::string& table) {
+    const auto found = query(
+        socket_,
+        {.type = NFT_MSG_GETTABLE, .family = static_cast<std::uint8_t>(family), .table = table});
+    return !found || !found->empty();
+  }
+
+  // The first attribute of every operation is the table's name.
+  static Batch renamed(const Batch& batch, const std::string& table) {
+    Batch copy(batch.family_, table);
+    for (ByteView rest = batch.messages().subspan(kHeaderBytes); !rest.empty();) {
+      nlmsghdr header{};
+      std::memcpy(&header, rest.data(), sizeof header);
+      nlattr name{};
+      std::memcpy(&name, &rest[kHeaderBytes], sizeof name);
+      copy.begin(NFNL_MSG_TYPE(header.nlmsg_type), header.nlmsg_flags);
+      copy.writer_.attribute(name.nla_type, std::string_view(table));
+      copy.writer_.raw(
+          rest.first(header.nlmsg_len).subspan(kHeaderBytes + NLMSG_ALIGN(name.nla_len)));
+      copy.writer_.end_message();
+      rest = rest.subspan(header.nlmsg_len);
+    }
+    return copy;
+  }
+
+  netlink::Socket& socket_;
+  Send send_;
+};
+
+Result<void> commit(netlink::Socket& socket, Batch batch, std::size_t* bytes) {
+  return Committer(socket, send_whole).commit(std::move(batch), bytes);
+}
+
+Result<void> commit_in_parts(netlink::Socket& socket, Batch batch, std::size_t* bytes) {
+  return Committer(socket, send_in_parts).commit(std::move(batch), bytes);
 }
 
 Result<void> probe(netlink::Socket& socket) {

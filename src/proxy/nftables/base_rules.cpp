@@ -211,9 +211,7 @@ void write_guards(nft::Batch& batch, const Options& options, const IpHeader& ip)
 }  // namespace
 
 void write_base_rules(nft::Batch& batch, const Options& options, const IpHeader& ip) {
-  batch.add_table();
-  batch.delete_table();
-  batch.add_table();
+  batch.replace_table();
   write_sets(batch, ip.part);
   write_services(batch, options, ip);
   write_masquerading(batch, ip);
