@@ -100,6 +100,7 @@ Result<std::optional<std::string>> Reassembler::add(const std::string& from,
 namespace {
 
 constexpr Duration kRetryDelay = std::chrono::milliseconds(100);  // after a failure
+constexpr std::size_t kLargeFrameBytes = 64U << 10U;
 
 http::ClientOptions client_options(const HttpNetworkOptions& options) {
   http::ClientOptions out;
@@ -126,6 +127,9 @@ class Impl final : public HttpNetwork, public http::Handler {
       peer = std::make_shared<Peer>();
       peer->address = to.address;
     }
+    // A leader repeats unacknowledged entries at every heartbeat. On a slow link, the copies would
+    // fill the queue and delay everything after them.
+    if (frame.size() >= kLargeFrameBytes && std::ranges::count(peer->queue, frame) > 0) return true;
     if (peer->bytes + frame.size() > options_.max_queue_bytes) return false;
     peer->bytes += frame.size();
     peer->queue.push_back(std::move(frame));

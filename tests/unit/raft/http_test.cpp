@@ -124,7 +124,8 @@ struct Fixture {
     raft.id = id;
     raft.address = peer->address;
     raft.start = how;
-    raft.election_timeout = 3s;  // a busy machine is no reason for an election
+    // All servers share one thread, and a large entry takes seconds under ThreadSanitizer.
+    raft.election_timeout = raft.request_timeout = 60s;
     if (with_store) {
       store::SqliteOptions database;
       database.path = (path / (std::to_string(id) + ".db")).string();
@@ -191,6 +192,21 @@ TEST_CASE("frames over TLS: unknown peers and garbage are rejected", "[raft][htt
   const std::string frame("\x01\x04\0\0\0abcd", 9);
   CHECK(post("skiff:servers", path, frame) == 204);  // the frame is garbage, the post is not
   CHECK(f.real.until([&] { return first.log->leader_role() == store::LeaderRole::leader; }));
+}
+
+TEST_CASE("a large frame is not queued twice", "[raft][http]") {
+  std::string received;
+  Fixture f;
+  Peer& sender = f.start(1, Start::join);
+  Peer& receiver = f.start(2, Start::join);
+  receiver.network->set_receiver([&](std::string_view frame) { received += frame.front(); });
+  Server to;
+  to.id = 2;
+  to.address = receiver.address;
+  for (const char c : std::string_view("abbbcbd"))
+    CHECK(sender.network->send(to, std::string(100'000, c)));
+  REQUIRE(f.real.until([&] { return received.ends_with('d'); }));
+  CHECK(received == "abcd");
 }
 
 TEST_CASE("three servers over TLS, with large values", "[raft][http]") {
