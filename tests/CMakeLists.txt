@@ -98,6 +98,9 @@ foreach(module IN LISTS modules)
   add_test(NAME unit.${module} COMMAND test_${module})
   set_tests_properties(unit.${module} PROPERTIES LABELS unit)
 endforeach()
+if(SKIFF_SANITIZER)
+  set_tests_properties(unit.controllers PROPERTIES COST 100)  # the longest test starts first
+endif()
 skiff_assign_test_slots()
 
 foreach(kind integration tidy skips e2e bench budgets fuzz sim)
