@@ -6,6 +6,7 @@
 #include <map>
 
 #include "common/throttled_log.hpp"
+#include "frames.hpp"
 #include "posts.hpp"
 
 namespace skiff::raft {
@@ -102,6 +103,28 @@ namespace {
 constexpr Duration kRetryDelay = std::chrono::milliseconds(100);  // after a failure
 constexpr std::size_t kLargeFrameBytes = 64U << 10U;
 
+// Identifies the entries of an append, because a leader never overwrites its log. Other fields,
+// such as the commit index, change between retransmissions.
+struct AppendId {
+  Term term;
+  Index previous;
+  std::size_t entries;
+  bool operator==(const AppendId&) const = default;
+};
+
+std::optional<AppendId> append_id(std::string_view bytes) {
+  const auto frame = parse_frame(bytes);
+  if (!frame || frame->header.type != FrameType::core) return std::nullopt;
+  const auto message = decode_core(frame->payload);
+  if (!message || message->entries.empty()) return std::nullopt;
+  return AppendId{message->fields.term, message->fields.index, message->entries.size()};
+}
+
+struct QueuedFrame {
+  std::string bytes;
+  std::optional<AppendId> append;  // only of large frames
+};
+
 http::ClientOptions client_options(const HttpNetworkOptions& options) {
   http::ClientOptions out;
   out.tls = options.tls;
@@ -129,10 +152,15 @@ class Impl final : public HttpNetwork, public http::Handler {
     }
     // A leader repeats unacknowledged entries at every heartbeat. On a slow link, the copies would
     // fill the queue and delay everything after them.
-    if (frame.size() >= kLargeFrameBytes && std::ranges::count(peer->queue, frame) > 0) return true;
+    const bool large = frame.size() >= kLargeFrameBytes;
+    const auto append = large ? append_id(frame) : std::nullopt;
+    const auto is_duplicate = [&](const QueuedFrame& queued) {
+      return append ? queued.append == append : queued.bytes == frame;
+    };
+    if (large && std::ranges::any_of(peer->queue, is_duplicate)) return true;
     if (peer->bytes + frame.size() > options_.max_queue_bytes) return false;
     peer->bytes += frame.size();
-    peer->queue.push_back(std::move(frame));
+    peer->queue.push_back({std::move(frame), append});
     if (!peer->sending) {
       peer->sending = true;
       tasks_.spawn("raft peer", send_all(peer));
@@ -181,7 +209,7 @@ class Impl final : public HttpNetwork, public http::Handler {
  private:
   struct Peer {
     std::string address;
-    std::deque<std::string> queue;
+    std::deque<QueuedFrame> queue;
     std::size_t bytes = 0;
     bool sending = false;
   };
@@ -190,15 +218,16 @@ class Impl final : public HttpNetwork, public http::Handler {
   Task<void> send_all(std::shared_ptr<Peer> peer) {
     while (!peer->queue.empty()) {
       Result<void> outcome;
-      if (peer->queue.front().size() > options_.max_post_bytes) {
+      if (peer->queue.front().bytes.size() > options_.max_post_bytes) {
         std::string frame = take_front(*peer);
         outcome = co_await send_fragments(peer, std::move(frame));
       } else {
         std::vector<std::string> frames;
         std::size_t bytes = 0;
         while (!peer->queue.empty() &&
-               (frames.empty() || bytes + peer->queue.front().size() <= options_.max_post_bytes)) {
-          bytes += peer->queue.front().size();
+               (frames.empty() ||
+                bytes + peer->queue.front().bytes.size() <= options_.max_post_bytes)) {
+          bytes += peer->queue.front().bytes.size();
           frames.push_back(take_front(*peer));
         }
         outcome = co_await post(peer, encode_frames(frames));
@@ -214,7 +243,7 @@ class Impl final : public HttpNetwork, public http::Handler {
   }
 
   std::string take_front(Peer& peer) {
-    std::string frame = std::move(peer.queue.front());
+    std::string frame = std::move(peer.queue.front().bytes);
     peer.queue.pop_front();
     peer.bytes -= frame.size();
     return frame;

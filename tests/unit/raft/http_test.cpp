@@ -4,6 +4,7 @@
 #include <filesystem>
 
 #include "cluster.hpp"
+#include "frames.hpp"
 #include "skiff/pki/certificate.hpp"
 #include "skiff/raft/http_network.hpp"
 #include "skiff/store/store.hpp"
@@ -199,12 +200,29 @@ TEST_CASE("a large frame is not queued twice", "[raft][http]") {
   Fixture f;
   Peer& sender = f.start(1, Start::join);
   Peer& receiver = f.start(2, Start::join);
-  receiver.network->set_receiver([&](std::string_view frame) { received += frame.front(); });
+  receiver.network->set_receiver([&](std::string_view frame) { received += frame.back(); });
   Server to;
   to.id = 2;
   to.address = receiver.address;
-  for (const char c : std::string_view("abbbcbd"))
-    CHECK(sender.network->send(to, std::string(100'000, c)));
+  SECTION("with the same bytes") {
+    for (const char c : std::string_view("abbbcbd"))
+      CHECK(sender.network->send(to, std::string(100'000, c)));
+  }
+  SECTION("with the same entries and a later commit index") {
+    FrameHeader header;
+    header.from = 1;
+    skiff_message message{};
+    message.type = SKIFF_APPEND;
+    // From b on, each append differs from a in one of index, term and number of entries.
+    for (const char c : std::string_view("abbbcbd")) {
+      message.index = c == 'b' ? 2 : 1;
+      message.term = c == 'c' ? 2 : 1;
+      ++message.commit;
+      const Entry entry{.data = std::make_shared<const std::string>(100'000, c)};
+      const std::vector<Entry> entries(c == 'd' ? 2 : 1, entry);
+      CHECK(sender.network->send(to, make_frame(header, encode_core(message, entries))));
+    }
+  }
   REQUIRE(f.real.until([&] { return received.ends_with('d'); }));
   CHECK(received == "abcd");
 }
