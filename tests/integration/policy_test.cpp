@@ -2,6 +2,7 @@
 #include <catch2/generators/catch_generators.hpp>
 
 #include "network_cluster.hpp"
+#include "skiff/linux/ip_header.hpp"
 #include "skiff/linux/nftables.hpp"
 #include "skiff/network/policies.hpp"
 
@@ -227,6 +228,68 @@ TEST_CASE("the copy of a table that an interrupted replacement has left is delet
   SECTION("with the table") { batch.delete_table(); }
   REQUIRE(nft::commit(*socket, std::move(batch)).has_value());
   CHECK(lab::send_request(home, "127.0.0.1", 80).name == "server");
+}
+
+namespace {
+
+// The kernel's socket, with a function that runs before each request and may fail it.
+struct InterceptedSocket final : netlink::Socket {
+  std::unique_ptr<Socket> kernel = netlink::open_socket(netlink::Protocol::netfilter).value();
+  std::function<bool(netlink::ByteView)> permits;
+
+  Result<netlink::Reply> exchange(netlink::ByteView request, netlink::Until until) override {
+    if (!permits(request)) return Error{Code::too_large, "refused by the test"};
+    return kernel->exchange(request, until);
+  }
+};
+
+// A table of over 300 KB that drops all destinations but those in a set; `allowed` is its last
+// element.
+nft::Batch allowlist_table(const char* allowed) {
+  nft::Batch batch(nft::Family::ipv4, "test");
+  batch.replace_table();
+  batch.add_set({.name = "allowed", .key = {nft::Part::ipv4}});
+  batch.add_chain("output", nft::BaseChain{"filter", nft::Hook::output});
+  batch.add_rule("output",
+                 nft::Rule()
+                     .payload(nft::Base::network, nft::ip_header(false).destination, 4, {0})
+                     .in_set("allowed", {0})
+                     .verdict({nft::Verdict::Type::accept, ""}));
+  batch.add_rule("output", nft::Rule().verdict({nft::Verdict::Type::drop, ""}));
+  std::vector<nft::Element> elements(20'000);
+  for (std::uint32_t i = 0; i < elements.size(); ++i)
+    nft::append_address(elements[i].key, IpAddress::v4(i));
+  nft::append_address(elements.emplace_back().key, *IpAddress::parse(allowed));
+  batch.add_elements("allowed", elements);
+  return batch;
+}
+
+}  // namespace
+
+TEST_CASE("a table is replaced within the kernel's limits") {
+  SKIP_UNLESS_ABLE();
+  const Namespace home = Namespace::enter_fresh();
+  const lab::Server server(home, "server", 80);
+  InterceptedSocket socket;
+  REQUIRE(nft::commit_in_parts(*socket.kernel, allowlist_table("127.0.0.1")).has_value());
+
+  SECTION("in parts, none of which affects a packet before the last") {
+    socket.permits = [&](netlink::ByteView request) {
+      REQUIRE(lab::send_request(home, "127.0.0.1", 80).name == "server");
+      REQUIRE(lab::send_request(home, "127.0.0.2", 80, 20).error == ETIMEDOUT);
+      return request.size() < 250'000;
+    };
+    CHECK(nft::commit_in_parts(socket, allowlist_table("127.0.0.1")).has_value());
+    CHECK(lab::send_request(home, "127.0.0.2", 80, 20).error == ETIMEDOUT);
+  }
+  SECTION("without the copy, if the table is refused beside it") {
+    int tables = 0;
+    socket.permits = [&](netlink::ByteView request) {
+      return request.size() < 250'000 || ++tables != 2;
+    };
+    CHECK(nft::commit(socket, allowlist_table("127.0.0.2")).has_value());
+    CHECK(lab::send_request(home, "127.0.0.1", 80, 20).error == ETIMEDOUT);
+  }
 }
 
 TEST_CASE("a large policy does not affect other namespaces") {

@@ -10,6 +10,7 @@
 
 #include <cerrno>
 #include <cstring>
+#include <set>
 
 #include "firewall/query.hpp"
 #include "skiff/linux/nftables.hpp"
@@ -22,6 +23,7 @@ using netlink::Writer;
 // A message's nested attribute holds at most 64 KiB; this leaves room for one more element.
 constexpr std::size_t kMaxElementListBytes = 60U << 10U;
 constexpr std::size_t kHeaderBytes = sizeof(nlmsghdr) + sizeof(nfgenmsg);
+constexpr std::size_t kPartBytes = 128U << 10U;
 constexpr const char* kCopySuffix = "-next";
 
 constexpr std::uint16_t message_type(std::uint16_t kind) {
@@ -373,20 +375,49 @@ Result<void> send_whole(netlink::Socket& socket, ByteView datagram) {
   return batch_result(datagram, socket.exchange(datagram, netlink::Until::sent));
 }
 
+// Returns an empty view if the operation has no such attribute.
+ByteView operation_attribute(ByteView operation, std::uint16_t wanted) {
+  ByteView found;
+  netlink::for_each_attribute(operation.subspan(kHeaderBytes),
+                              [&](std::uint16_t type, ByteView data) {
+                                if (type == wanted) found = data;
+                              });
+  return found;
+}
+
+// The rules of new base chains go into the last part, so that no packet sees an incomplete table.
+std::vector<Bytes> split_operations(ByteView operations) {
+  std::vector<Bytes> parts;
+  std::set<std::string> base_chains;
+  Bytes base_rules;
+  while (!operations.empty()) {
+    nlmsghdr header{};
+    std::memcpy(&header, operations.data(), sizeof header);
+    const ByteView operation = operations.first(header.nlmsg_len);
+    operations = operations.subspan(header.nlmsg_len);
+    const auto attribute = [&](std::uint16_t type) {
+      const ByteView data = operation_attribute(operation, type);
+      return std::string(data.begin(), data.end());
+    };
+    const auto type = NFNL_MSG_TYPE(header.nlmsg_type);
+    if (type == NFT_MSG_NEWCHAIN && !attribute(NFTA_CHAIN_TYPE).empty())
+      base_chains.insert(attribute(NFTA_CHAIN_NAME));
+    const bool last = type == NFT_MSG_NEWRULE && base_chains.contains(attribute(NFTA_RULE_CHAIN));
+    if (!last && (parts.empty() || parts.back().size() >= kPartBytes)) parts.emplace_back();
+    Bytes& part = last ? base_rules : parts.back();
+    part.insert(part.end(), operation.begin(), operation.end());
+  }
+  if (!base_rules.empty()) parts.push_back(std::move(base_rules));
+  return parts;
+}
+
 Result<void> send_in_parts(netlink::Socket& socket, ByteView datagram) {
-  constexpr std::size_t kPartBytes = 128U << 10U;
   const auto reply = socket.exchange(datagram, netlink::Until::sent);
   if (reply || datagram.size() <= kPartBytes) return batch_result(datagram, reply);
   const ByteView begin = datagram.first(kHeaderBytes);
   const ByteView end = datagram.last(kHeaderBytes);
-  for (ByteView rest(begin.end(), end.begin()); !rest.empty();) {
-    Bytes part(begin.begin(), begin.end());
-    while (!rest.empty() && part.size() < kPartBytes) {
-      nlmsghdr header{};
-      std::memcpy(&header, rest.data(), sizeof header);
-      part.insert(part.end(), rest.begin(), rest.begin() + header.nlmsg_len);
-      rest = rest.subspan(header.nlmsg_len);
-    }
+  for (Bytes& part : split_operations({begin.end(), end.begin()})) {
+    part.insert(part.begin(), begin.begin(), begin.end());
     part.insert(part.end(), end.begin(), end.end());
     SKIFF_CHECK(send_whole(socket, part));
   }
@@ -413,13 +444,17 @@ class Committer {
     // The copy is larger, so the table may still fit if it does not. Other errors recur below.
     if (may_exist(batch.family_, batch.table_) && send_(socket_, renamed(batch, copy).finish()))
       wait_for_packets();
-    Result<void> replaced = send_(socket_, batch.finish());
+    const Bytes datagram = batch.finish();
+    Result<void> replaced = send_(socket_, datagram);
     if (!may_exist(batch.family_, copy)) return replaced;
     wait_for_packets();
     Batch deletion(batch.family_, copy);
     deletion.write_deletion(copy);
-    const Result<void> deleted = send_(socket_, deletion.finish());
-    return replaced ? deleted : replaced;
+    SKIFF_CHECK(send_(socket_, deletion.finish()));
+    if (replaced) return {};
+    // The kernel may have had no memory for the table beside the copy.
+    wait_for_packets();
+    return send_(socket_, datagram);
   }
 
  private:
