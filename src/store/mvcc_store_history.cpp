@@ -113,6 +113,7 @@ Task<bool> MvccStore::backfill_to(Revision target) {
   if (!co_await read_log_history(target, from, &records)) co_return false;
   std::vector<Change> changes;
   if (!co_await link_history(std::move(records), &changes)) co_return false;
+  if (target < log_->compacted()) co_return false;  // previous versions may be missing
   // Load from newest to oldest, so that the window is always contiguous.
   Revision expected = from;
   while (generation_ == generation && window_ == expected && !closed_) {

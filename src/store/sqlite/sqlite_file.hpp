@@ -63,6 +63,11 @@ class SqliteFile final : private Connection {
     compaction_target_ = std::max(compaction_target_, target);
   }
   Revision compacted() const noexcept { return std::max(metadata_.compacted, compaction_target_); }
+  // Sets a function that gets the compacted revision of a transaction before it commits, and so
+  // before another connection can miss the versions that it drops. The commit may still fail.
+  void before_compaction(std::function<void(Revision)> notify) {
+    before_compaction_ = std::move(notify);
+  }
   // Pins `revision` for a reader: retention keeps it until the history reaches four times the
   // limit. 0 releases the pin.
   void pin(Revision revision) noexcept { pinned_revision_ = revision; }
@@ -166,7 +171,8 @@ class SqliteFile final : private Connection {
   Statement tail_, superseded_, insert_block_, trim_blocks_, trim_, page_count_, free_pages_;
 
   DurableRevisionFile durable_revision_;
-  WriteMeter* meter_;  // may be null
+  WriteMeter* meter_;                                // may be null
+  std::function<void(Revision)> before_compaction_;  // may be empty
   Log::Recovered recovered_;
   DigestState digest_;
   Revision last_revision_ = 0;  // newest revision seen

@@ -58,6 +58,8 @@ class SqliteLog final : public Log {
     SKIFF_TRY(file_, SqliteFile::open(std::move(options), disk_, meter_.get()));
     SKIFF_TRY(reader_, file_->reader());
     compacted_ = file_->compacted();
+    // Reads check `compacted_` when they end, to detect that their results are incomplete.
+    file_->before_compaction([this](Revision revision) { compacted_ = revision; });
     update_size_metric();
     return {};
   }
