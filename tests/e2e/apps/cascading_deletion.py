@@ -16,7 +16,7 @@ def start_server():
     (cluster.data / "preload").mkdir()
     harness.docker_archive(cluster.data / "preload" / "busybox.tar", IMAGE, ["sleep", "1000"])
     cluster.start()
-    wait_for("a ready node", lambda: " Ready " in cluster.kubectl("get", "nodes", "--no-headers").stdout)
+    cluster.wait_for_node()
 
 
 MODES = ("foreground", "background", "orphan")

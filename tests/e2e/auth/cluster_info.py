@@ -44,6 +44,7 @@ def token(name, **usages):
 
 def the_kubeconfig_reaches_the_server():
     cluster.start()
+    cluster.wait_for_node()
     file = cluster.data / "cluster-info"
     file.write_text(wait_for("cluster-info", info)["kubeconfig"])
     entry = cluster.json("config", "view", "--raw", "--kubeconfig", str(file))["clusters"][0]["cluster"]

@@ -327,6 +327,11 @@ class Cluster:
         wait_for("/readyz", ready, seconds)
         return time.monotonic() - began
 
+    def wait_for_node(self):
+        """start() waits for the API server only. In a namespace without a link, the address of the node and of the
+        `kubernetes` endpoint is that of the pod bridge, which may not exist until the node is ready."""
+        wait_for("a ready node", lambda: " Ready " in self.kubectl("get", "nodes").stdout)
+
     def flags_to_retain_volumes(self, **settings):
         """By default, a node gives up deleted volumes if its disk is 85% full, whoever has filled it.
         `settings` are further fields of the KubeletConfiguration."""

@@ -81,7 +81,7 @@ def request_udp(client):
 
 def services_route_to_all_endpoints():
     cluster.start()
-    wait_for("the pods' bridge", lambda: " Ready " in cluster.kubectl("get", "nodes").stdout)
+    cluster.wait_for_node()
     for port in PORTS:
         for serve in (serve_tcp, serve_udp):
             threading.Thread(target=serve, args=(port,), daemon=True).start()

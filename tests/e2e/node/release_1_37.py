@@ -63,7 +63,7 @@ def bundle(name, pem):
 def start_server():
     cluster.start()
     cluster.import_busybox()
-    wait_for("a ready node", lambda: " Ready " in cluster.kubectl("get", "nodes", "--no-headers").stdout)
+    cluster.wait_for_node()
     check(" v1.37." in cluster.kubectl("get", "nodes").stdout, "the kubelet's version")
 
 
