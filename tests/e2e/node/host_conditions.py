@@ -201,6 +201,7 @@ def status_names_a_mistake_in_the_installed_configuration():
 
 
 def status_names_a_deleted_node():
+    node.expect("", IMAGE)  # a kubelet that is still starting would register the Node again
     check("not registered" not in status(), status())
     node.kubectl("delete", "node", NODE_NAME)
     wait_for("the warning", lambda: f"node {NODE_NAME} is not registered" in status())
