@@ -26,16 +26,25 @@ if(CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT CMAKE_CXX_COMPILER_LAUNCHER AND N
   add_compile_options(-ffile-prefix-map=${CMAKE_SOURCE_DIR}/=../ -ffile-prefix-map=${CMAKE_BINARY_DIR}/=)
 endif()
 
-add_compile_options(-Wall -Wextra -Wno-missing-field-initializers
-                    "$<$<COMPILE_LANGUAGE:CXX>:-Wno-maybe-uninitialized;-Wno-mismatched-new-delete>" -fpch-preprocess)
-if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND CMAKE_CXX_COMPILER_VERSION VERSION_GREATER_EQUAL 13)
-  # A typed view is a temporary, but the references that it returns point into the object that it views.
-  add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-Wno-dangling-reference>)
-endif()
-if(SKIFF_UNITY)
-  # GCC treats an included source file as a header, which causes false linkage warnings. Its garbage
-  # collection only costs time below 700 MB.
-  add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-Wno-subobject-linkage> --param=ggc-min-heapsize=700000)
+add_compile_options(-Wall -Wextra -Wno-missing-field-initializers)
+if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
+  add_compile_options("$<$<COMPILE_LANGUAGE:CXX>:-Wno-maybe-uninitialized;-Wno-mismatched-new-delete>" -fpch-preprocess)
+  if(CMAKE_CXX_COMPILER_VERSION VERSION_GREATER_EQUAL 13)
+    # A typed view is a temporary, but the references that it returns point into the object that it views.
+    add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-Wno-dangling-reference>)
+  endif()
+  if(SKIFF_UNITY)
+    # GCC treats an included source file as a header, which causes false linkage warnings. Its garbage
+    # collection only costs time below 700 MB.
+    add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-Wno-subobject-linkage> --param=ggc-min-heapsize=700000)
+  endif()
+  if(CMAKE_BUILD_TYPE STREQUAL "Release")
+    # GCC 12 sees overflows in inlined std::string code where there are none (GCC bugs 105329, 105651).
+    add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-Wno-restrict> -Wno-array-bounds -Wno-stringop-overflow
+                        -Wno-stringop-overread)
+  endif()
+else()
+  add_compile_options("SHELL:-Xclang -fno-pch-timestamp")  # for ccache
 endif()
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "aarch64|arm64")
   # Match amd64, where most tests run: signed `char` and no fused multiply-add.
@@ -43,9 +52,6 @@ if(CMAKE_SYSTEM_PROCESSOR MATCHES "aarch64|arm64")
 endif()
 if(CMAKE_BUILD_TYPE STREQUAL "Release")
   add_compile_options(-ffunction-sections -fdata-sections)
-  # GCC 12 sees overflows in inlined std::string code where there are none (GCC bugs 105329, 105651).
-  add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-Wno-restrict> -Wno-array-bounds -Wno-stringop-overflow
-                      -Wno-stringop-overread)
   add_link_options(-Wl,--gc-sections)
 endif()
 

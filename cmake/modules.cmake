@@ -19,6 +19,14 @@ target_link_libraries(skiff_cold_pch PRIVATE skiff::asio)
 target_compile_options(skiff_cold_pch PRIVATE ${SKIFF_COLD_OPTIONS})
 target_precompile_headers(skiff_cold_pch PRIVATE src/base/pch.hpp)
 
+# Without optimization, Clang spends much of its time on the generated views, so they are precompiled too.
+set(SKIFF_MODULES_WITHOUT_CLIENT base linux http grpc pki api wellknown store s3 raft etcd runtime)
+if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND CMAKE_BUILD_TYPE STREQUAL "Debug")
+  add_library(skiff_client_pch OBJECT cmake/pch.cpp)
+  target_link_libraries(skiff_client_pch PRIVATE skiff_api)
+  target_precompile_headers(skiff_client_pch PRIVATE src/base/pch.hpp src/client/pch.hpp)
+endif()
+
 # Adds the translation unit NAME, which includes the given sources by their paths below an include directory of TARGET.
 # CMake's own unity files hold absolute paths, which would keep checkouts from sharing a ccache.
 function(skiff_add_unit target name)
@@ -125,6 +133,8 @@ function(skiff_module name)
     if(CMAKE_DISABLE_PRECOMPILE_HEADERS)  # for clang's tools, which cannot read GCC's
       target_compile_options(skiff_base PUBLIC "$<$<COMPILE_LANGUAGE:CXX>:-include${root}/pch.hpp>")
     endif()
+  elseif(TARGET skiff_client_pch AND NOT name IN_LIST SKIFF_MODULES_WITHOUT_CLIENT)
+    target_precompile_headers(skiff_${name} REUSE_FROM skiff_client_pch)
   elseif(ARG_COLD)
     target_compile_options(skiff_${name} PRIVATE ${SKIFF_COLD_OPTIONS})
     target_precompile_headers(skiff_${name} REUSE_FROM skiff_cold_pch)

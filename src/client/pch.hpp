@@ -1,0 +1,11 @@
+// What most modules above the client include. Precompiled in Clang's debug builds.
+#pragma once
+
+#include "skiff/api/codec.hpp"
+#include "skiff/api/editors/core.hpp"
+#include "skiff/api/helpers/views.hpp"
+#include "skiff/api/quantity.hpp"
+#include "skiff/api/schema.hpp"
+#include "skiff/api/selector.hpp"
+#include "skiff/base/text.hpp"
+#include "skiff/client/cached_resource.hpp"
