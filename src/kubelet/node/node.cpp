@@ -309,6 +309,11 @@ Task<void> NodeReporter::register_node() {
       auto creating = nodes_.create(std::move(node));
       known = co_await std::move(creating);
     } else if (known) {
+      // Only the presence of a role counts, but pods select its value, which is "true" in k3s.
+      for (const auto& [key, value] : options_.node_labels) {
+        const bool is_role = key.starts_with("node-role.kubernetes.io/") && value.empty();
+        if (is_role && (*known)->labels().contains(key)) node.edit().metadata().labels().erase(key);
+      }
       Value annotations = node->annotations().json();
       for (const auto& [key, value] : options_.node_annotations) {
         if (value.empty()) annotations.set(key, Value());  // which a merge patch removes
