@@ -1,7 +1,7 @@
 #include "builtins.hpp"
 
+#include "skiff/api/editors/storage.hpp"
 #include "skiff/api/views/discovery.hpp"
-#include "skiff/api/views/storage.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/feature/builtin_objects.hpp"
 #include "skiff/wellknown/local_path.hpp"
@@ -48,6 +48,14 @@ Task<Result<void>> sync_storage_class(client::Client* client, bool enabled) {
   if (!enabled) co_return co_await remove_builtin_object(client, ref, is_builtin);
   Result<ObjectPtr> present = co_await client->get(ref);
   if (!present && present.error().code == Code::not_found) {
+    // As the newest default, it would take the place of the cluster's.
+    constexpr const char* kIsDefault = "storageclass.kubernetes.io/is-default-class";
+    const client::ListOptions all;
+    SKIFF_CO_TRY(const client::List others, co_await client->list(classes, all));
+    for (const ObjectPtr& other : others.items) {
+      if (other->annotations()[kIsDefault].as_string() != "true") continue;
+      api::edit<api::storagev1::StorageClass>(document).metadata().annotations().erase(kIsDefault);
+    }
     present = co_await client->create(classes, std::move(document));
   }
   if (!present) co_return present.error();

@@ -107,6 +107,11 @@ class IngressController final : public controllers::LoopController {
     if (classes_.get("", kIngressClass)) co_return Result<void>();
     Document<networkingv1::IngressClass> builtin;
     builtin.edit().metadata().set_name(kIngressClass).annotations().set(kIsDefaultClass, "true");
+    // As the newest default, it would take the place of the cluster's.
+    for (const auto& other : classes_.all()) {
+      if (other->annotations()[kIsDefaultClass] != "true") continue;
+      builtin.edit().metadata().annotations().erase(kIsDefaultClass);
+    }
     builtin.edit().spec().set_controller(kIngressController);
     const auto created = co_await classes_.create(std::move(builtin), outcome);
     if (!created) co_return created.error();
