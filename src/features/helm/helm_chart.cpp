@@ -2,15 +2,14 @@
 // values from the HelmChart and its HelmChartConfig (k3s' documentation, "Using the Helm
 // Controller").
 //
-// The Job carries a hash of all its inputs. When the hash changes, the Job is deleted, pod first,
+// The Job carries hashes of its inputs. When it is no longer current, it is deleted, pod first,
 // and recreated, so that two helm processes never work on one release.
 #include "helm_kinds.hpp"
 #include "helm_plan.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/backoff.hpp"
-#include "skiff/base/files.hpp"
-#include "skiff/base/text.hpp"
 #include "skiff/client/cached_resource.hpp"
+#include "static_charts.hpp"
 
 namespace skiff::helm {
 namespace {
@@ -81,6 +80,7 @@ class HelmController final : public controllers::LoopController {
   Task<Result<Outcome>> install(ObjectPtr chart);
   Task<Result<Outcome>> uninstall(ObjectPtr chart);
   Task<Result<bool>> has_release(const api::Object* chart);
+  Task<Result<bool>> may_hold_data(const api::Object* chart);
   Task<Result<void>> create_job(ObjectPtr chart, HelmJobPlan plan, Outcome* outcome);
   Task<Result<Outcome>> set_finalizer(ObjectPtr chart, bool desired);
   Task<Result<void>> clean_up(const api::Object* chart);
@@ -155,20 +155,14 @@ Task<Result<HelmSecrets>> HelmController::secrets_of(const api::Object* chart,
   co_return out;
 }
 
-// k3s serves these charts without authentication. Here the Job gets the file as its chartContent.
 Task<Result<ObjectPtr>> HelmController::with_static_content(ObjectPtr chart) {
-  constexpr std::string_view kPrefix = "https://%{KUBERNETES_API}%/static/";
-  constexpr std::size_t kMaxBytes = 750 * 1024;  // 1 MiB in base64, the limit of a ConfigMap
-  const auto spec = view_of(*chart).spec();
-  const std::string& url = spec.chart();
-  if (!url.starts_with(kPrefix) || !spec.chart_content().empty()) co_return chart;
-  if (url.find("/..") != std::string::npos) co_return bad_request("the chart URL contains \"..\"");
-  const std::string path = settings_.static_dir + "/" + url.substr(kPrefix.size());
-  auto read = [path] { return files::read(path); };
-  SKIFF_CO_TRY(const std::string archive, co_await context_.env.blocking->run(std::move(read)));
-  if (archive.size() > kMaxBytes) co_return bad_request(path + " is larger than 750 KiB");
+  if (!is_static_chart(view_of(*chart))) co_return chart;
+  auto read = [url = view_of(*chart).spec().chart(), directory = settings_.static_dir] {
+    return read_static_chart(url, directory);
+  };
+  SKIFF_CO_TRY(const std::string content, co_await context_.env.blocking->run(std::move(read)));
   Value next = chart->root();
-  api::edit<HelmChart>(next).spec().set_chart_content(base64_encode(archive));
+  api::edit<HelmChart>(next).spec().set_chart_content(content);
   co_return api::Object::make(std::move(next));
 }
 
@@ -191,7 +185,7 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
     outcome.requeue_after = kMaxRetryDelay;
     co_return outcome;
   }
-  if (job && !job->deleting() && job->annotations()[kConfigHashAnnotation] != plan.hash) {
+  if (job && !job->deleting() && !is_current(*job, plan)) {
     client::DeleteOptions options;
     options.propagation_policy = "Foreground";  // wait for its pod to terminate
     options.uid = job->uid();
@@ -203,6 +197,11 @@ Task<Result<Outcome>> HelmController::install(ObjectPtr chart) {
   }
   if (job && job->deleting()) co_return outcome;
   if (!job) {
+    SKIFF_CO_TRY(const bool has_data, co_await may_hold_data(chart.get()));
+    if (has_data && forbid_reinstall(plan)) {
+      event(*chart, "Normal", "ReinstallDisabled",
+            "The release may hold data, so it is not reinstalled if it fails; use helm rollback");
+    }
     SKIFF_CO_CHECK(co_await create_job(chart, std::move(plan), &outcome));
     event(*chart, "Normal", "ApplyJob",
           "Applying HelmChart using Job " + chart->ns() + "/" + install_job_name(view_of(*chart)));
@@ -265,6 +264,34 @@ Task<Result<bool>> HelmController::has_release(const api::Object* chart) {
   co_return !found.items.empty();
 }
 
+// Whether uninstalling the release could delete data that exists before the next Job runs.
+Task<Result<bool>> HelmController::may_hold_data(const api::Object* chart) {
+  if (view_of(*chart).spec().take_ownership()) co_return true;  // of objects that only Helm knows
+  const std::string ns = helm_target_namespace(view_of(*chart));
+  client::ListOptions of_helm;
+  of_helm.label_selector = "app.kubernetes.io/managed-by=Helm";
+  const Ref collections[] = {resources::kPersistentVolumeClaims, resources::kPersistentVolumes,
+                             resources::kStatefulSets, resources::kNamespaces,
+                             resources::kCustomResourceDefinitions};
+  for (const Ref& collection : collections) {
+    SKIFF_CO_TRY(const client::List list, co_await context_.client->list(collection, of_helm));
+    for (const ObjectPtr& object : list.items) {
+      const auto annotations = api::ObjectView(object->root()).annotations();
+      if (annotations["meta.helm.sh/release-name"] == chart->name() &&
+          annotations["meta.helm.sh/release-namespace"] == ns) {
+        co_return true;
+      }
+    }
+  }
+  // Hooks, and the operators of its custom resources, create claims that Helm does not mark.
+  client::ListOptions first;
+  first.limit = 1;
+  const Ref claims = resources::kPersistentVolumeClaims.in(ns);
+  SKIFF_CO_TRY(const client::List found, co_await context_.client->list(claims, first));
+  if (found.items.empty()) co_return false;
+  co_return co_await has_release(chart);
+}
+
 Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
   Outcome outcome;
   if (!view_of(*chart).has_finalizer(kFinalizer)) {
@@ -292,8 +319,10 @@ Task<Result<Outcome>> HelmController::uninstall(ObjectPtr chart) {
   HelmJobPlan plan = plan_uninstall(*chart, settings_);
   const Result<void> created = co_await create_job(chart, std::move(plan), &outcome);
   // Deleting the namespace also deletes the release's objects in it.
-  if (!created && has_cause(created.error(), "NamespaceTerminating"))
+  if (!created && has_cause(created.error(), "NamespaceTerminating")) {
+    SKIFF_CO_CHECK(co_await clean_up(chart.get()));
     co_return co_await set_finalizer(chart, false);
+  }
   if (!created) co_return created.error();
   event(*chart, "Normal", "RemoveJob",
         "Uninstalling HelmChart using Job " + chart->ns() + "/" +
@@ -306,7 +335,7 @@ Task<Result<void>> HelmController::clean_up(const api::Object* chart) {
   std::vector<Ref> refs;
   refs.push_back(resources::kJobs.at(chart->ns(), uninstall_job_name(view)));
   refs.push_back(resources::kServiceAccounts.at(chart->ns(), helm_account_name(view)));
-  if (helm_is_privileged(view)) refs.push_back(kBindings.at("", helm_binding_name(view)));
+  refs.push_back(kBindings.at("", helm_binding_name(view)));  // k3s creates one in any namespace
   client::DeleteOptions options;
   options.propagation_policy = "Background";
   for (const Ref& at : refs) {

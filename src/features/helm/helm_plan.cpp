@@ -1,6 +1,7 @@
 #include "helm_plan.hpp"
 
 #include <algorithm>
+#include <map>
 
 #include "permissions.hpp"
 #include "skiff/api/editors/rbac.hpp"
@@ -338,6 +339,20 @@ std::vector<Value> account_objects(const api::Object& chart) {
   return out;
 }
 
+// Unlike append_canonical_json(), keeps null, with which a value removes the chart's default.
+void append_values(std::string& out, const Value& value) {
+  if (!value.is_object() && !value.is_array()) return api::append_json(out, value);
+  std::map<std::string, const Value*> sorted;
+  for (const api::Member& m : value.members()) sorted.emplace(m.name, &m.value);
+  for (const Value& item : value.items()) sorted.emplace(std::to_string(sorted.size()), &item);
+  out += value.is_object() ? '{' : '[';
+  for (const auto& [name, member] : sorted) {
+    api::append_json(out, Value(name));
+    append_values(out, *member);
+  }
+  out += '}';
+}
+
 }  // namespace
 
 std::string install_job_name(HelmChart chart) { return "helm-install-" + chart.name(); }
@@ -372,6 +387,46 @@ std::vector<std::string> helm_watched_secrets(HelmChart chart, HelmChartConfig c
   return out;
 }
 
+std::string input_hash(HelmChart chart, HelmChartConfig config, const HelmSecrets& secrets) {
+  std::string text;
+  const auto add = [&](const std::string& input) { api::append_json(text, Value(input)); };
+  const HelmChartSpec spec = chart.spec();
+  add(spec.repo());
+  add(spec.chart());
+  add(spec.chart_content());
+  add(spec.job_image());
+  add(value_or(spec.driver(), "secret"));
+  for (const std::string& argument : install_arguments(spec)) add(argument);
+  const auto add_values = [&](auto source) {
+    add(source.values_content());
+    if (!source.values().empty()) append_values(text, source.values());
+    for (const auto secret : source.values_secrets()) {
+      for (const std::string& key : secret.keys()) add(secret.name() + "/" + key);
+    }
+  };
+  add_values(spec);
+  add_values(config.spec());
+  for (const auto& secret : secrets) append_values(text, secret->data().json());
+  return pki::sha256_hex(text);
+}
+
+bool is_current(api::batchv1::Job job, const HelmJobPlan& plan) {
+  const auto annotations = job.annotations();
+  if (annotations[kConfigHashAnnotation] == plan.hash) return true;
+  // Another image, proxy or timeout may be what a failing Job needs. After a success, it is no
+  // reason to upgrade the release. The settings of an imported Job are not known.
+  return annotations[kInputHashAnnotation] == plan.job->annotations()[kInputHashAnnotation] &&
+         (api::is_condition_true(job, "Complete") || !annotations.contains(kConfigHashAnnotation));
+}
+
+bool forbid_reinstall(HelmJobPlan& plan) {
+  const auto env = helm_container(plan.job.edit().spec().template_().spec()).env();
+  const auto policy = env.find_if(
+      [](corev1::EnvVar v) { return v.name() == "FAILURE_POLICY" && v.value() == "reinstall"; });
+  if (policy) policy->set_value("abort");
+  return policy.has_value();
+}
+
 HelmJobPlan plan_install(const api::Object& chart, HelmChartConfig config,
                          const HelmSecrets& secrets, const HelmSettings& settings) {
   const HelmChart view = view_of(chart);
@@ -403,6 +458,8 @@ HelmJobPlan plan_install(const api::Object& chart, HelmChartConfig config,
   out.dependencies.push_back(values.secret().json());
   out.dependencies.push_back(std::move(content).release());
   out.job = make_job(chart, install_job_name(view), std::move(pod), &out.hash);
+  out.job.edit().metadata().annotations().set(kInputHashAnnotation,
+                                              input_hash(view, config, secrets));
   return out;
 }
 

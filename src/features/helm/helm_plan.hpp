@@ -10,6 +10,7 @@
 #include "helm.hpp"
 #include "skiff/api/editors/batch.hpp"
 #include "skiff/helm/editors/helm.hpp"
+#include "skiff/helm/inputs.hpp"
 
 namespace skiff::helm {
 
@@ -21,13 +22,12 @@ using api::helmv1::HelmChartConfig;
 inline HelmChart view_of(const api::Object& chart) { return HelmChart(chart.root()); }
 
 inline constexpr const char* kConfigHashAnnotation = "helmcharts.helm.cattle.io/configHash";
-inline constexpr const char* kHelmChartLabel = "helmcharts.helm.cattle.io/chart";
 
 // Secrets that spec.valuesSecrets of the chart and of its config name, if they exist.
 using HelmSecrets = std::vector<api::Ptr<api::corev1::Secret>>;
 
 struct HelmJobPlan {
-  std::string hash;  // hash of all of helm's inputs
+  std::string hash;  // of the whole Job and its files
   std::vector<Value>
       dependencies;  // the Job's dependencies: values, chart, ServiceAccount and RBAC
   api::Document<api::batchv1::Job> job;
@@ -41,6 +41,14 @@ std::vector<std::string> helm_watched_secrets(HelmChart chart, HelmChartConfig c
 // `config`: the HelmChartConfig of the same name, which need not be set.
 HelmJobPlan plan_install(const api::Object& chart, HelmChartConfig config,
                          const HelmSecrets& secrets, const HelmSettings& settings);
+// The hash of the chart and its values. It leaves out how Helm is run, such as timeouts and the
+// server's settings. Changing how it is computed would upgrade every release.
+std::string input_hash(HelmChart chart, HelmChartConfig config, const HelmSecrets& secrets);
+// Whether `job` makes the Job of plan_install() unnecessary.
+bool is_current(api::batchv1::Job job, const HelmJobPlan& plan);
+// Changes the failure policy from reinstall to abort, but not the hash. Returns false if the Job
+// has another policy.
+bool forbid_reinstall(HelmJobPlan& plan);
 // Returns the uninstall Job of a terminating chart, with its dependencies.
 HelmJobPlan plan_uninstall(const api::Object& chart, const HelmSettings& settings);
 

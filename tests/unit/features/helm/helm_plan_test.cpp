@@ -226,5 +226,29 @@ TEST_CASE("a failure to read a values Secret does not replace the Job") {
   CHECK(server.removals == 0);
 }
 
+TEST_CASE("a complete Job stays until the chart or its values change") {
+  const std::string spec = "  chart: x\n  values: {a: 1, b: [{c: 2}]}\n";
+  const auto plan = [](const std::string& text, const HelmSettings& settings) {
+    return plan_install(*chart(text), kNoConfig, {}, settings);
+  };
+  const auto running = plan(spec, kSettings).job;
+  auto complete = running;
+  complete.edit().status().conditions().add().set_type("Complete").set_status("True");
+  CHECK(is_current(*running, plan(spec, kSettings)));
+  for (const HelmJobPlan& same :
+       {plan(spec, {"example/helm:2", {}}), plan(spec + "  timeout: 300s\n", kSettings),
+        plan("  chart: x\n  values: {b: [{c: 2}], a: 1}\n  failurePolicy: abort\n", kSettings)}) {
+    CHECK(is_current(*complete, same));
+    CHECK_FALSE(is_current(*running, same));
+  }
+  for (const std::string& other :
+       {spec + "  version: '2'\n", spec + "  repo: r\n", spec + "  chartContent: QQ==\n",
+        spec + "  valuesContent: 'a: 1'\n", spec + "  valuesSecrets: [{name: s, keys: [k]}]\n",
+        std::string("  chart: x\n  values: {a: 1, b: [{c: 2, d: null}]}\n")}) {
+    CAPTURE(other);
+    CHECK_FALSE(is_current(*complete, plan(other, kSettings)));
+  }
+}
+
 }  // namespace
 }  // namespace skiff::helm::helm_plan_test
