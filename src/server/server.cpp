@@ -8,6 +8,7 @@
 #include "first_start.hpp"
 #include "leader.hpp"
 #include "network_warnings.hpp"
+#include "registry_options.hpp"
 #include "skiff/agent/addresses.hpp"
 #include "skiff/agent/worker.hpp"
 #include "skiff/apiserver/apiserver.hpp"
@@ -229,28 +230,6 @@ class Server {
     co_return Result<void>();
   }
 
-  Result<registry::Options> registry_options() {
-    registry::Options o;
-    o.service_cidr = options_.service_cidr;
-    const std::size_t dash = options_.node_ports.find('-');
-    o.node_port_min = std::atoi(options_.node_ports.c_str());
-    o.node_port_max =
-        dash == std::string::npos ? 0 : std::atoi(options_.node_ports.c_str() + dash + 1);
-    if (o.node_port_min < 1 || o.node_port_max > 65535 || o.node_port_max < o.node_port_min) {
-      return Error{Code::bad_request, "--service-node-port-range " + options_.node_ports +
-                                          ": expected MIN-MAX, such as 30000-32767"};
-    }
-    o.shared = membership_->shared();
-    // With high availability, the leader lists the reachable servers.
-    o.advertise_address = options_.advertised_ip();
-    o.advertise_port = static_cast<int>(options_.https_port);
-    o.tokens = tokens_.get();
-    if (options_.disabled("metrics-server")) o.disabled_groups.insert("metrics.k8s.io");
-    SKIFF_TRY(o.admission, process::admission_settings(*options_.access));
-    for (const auto& feature : options_.features) feature->extend_registry(o.extensions);
-    return o;
-  }
-
   Result<void> make_token_issuer() {
     SKIFF_TRY(auto key, pki::PrivateKey::from_pem(identity_.service_account_key_pem));
     apiserver::TokenOptions token_options{std::move(key), {}, "", {}};
@@ -268,7 +247,9 @@ class Server {
 
   Task<Result<void>> start_api() {
     SKIFF_CO_CHECK(make_token_issuer());
-    SKIFF_CO_TRY(auto registry_settings, registry_options());
+    SKIFF_CO_TRY(auto registry_settings, registry_options_of(options_));
+    registry_settings.shared = membership_->shared();
+    registry_settings.tokens = tokens_.get();
     registry_ =
         std::make_unique<registry::Registry>(api_env_, *store_, std::move(registry_settings));
     SKIFF_CO_CHECK(co_await registry_->start(core_tasks_));

@@ -6,7 +6,17 @@ namespace {
 
 class MemoryLog final : public Log {
  public:
-  Task<Result<Recovered>> replay(std::function<void(Record)>) override { co_return Recovered{}; }
+  Task<Result<Recovered>> replay(std::function<void(Record)> each) override {
+    for (Record& record : state_) each(std::move(record));
+    state_.clear();
+    co_return recovered_;
+  }
+  Task<Result<void>> replace(Recovered at, std::vector<Record> state) override {
+    recovered_ = at;
+    newest_ = at.revision;
+    state_ = std::move(state);
+    co_return Result<void>();
+  }
   Task<Result<void>> append(Records records) override {
     newest_ = records->back().item->modified;
     co_return Result<void>();
@@ -25,6 +35,8 @@ class MemoryLog final : public Log {
  private:
   static Error no_history() { return {Code::expired, "this store keeps no history on disk"}; }
   Revision newest_ = 0;
+  Recovered recovered_;
+  std::vector<Record> state_;  // from replace() until replay()
 };
 
 class PagedStateReader final : public StateReader {

@@ -1,1 +1,1 @@
-skiff_module(manifests FEATURE COLD MODULES process)
+skiff_module(manifests FEATURE COLD MODULES controllers process)

@@ -4,6 +4,7 @@
 #include "manifests.hpp"
 #include "skiff/base/supervisor.hpp"
 #include "skiff/cli/flags.hpp"
+#include "skiff/manifests/preview.hpp"
 #include "skiff/process/process.hpp"
 
 namespace skiff::manifests {
@@ -44,6 +45,13 @@ class ManifestsFeature final : public Feature {
 };
 
 }  // namespace
+
+std::unique_ptr<controllers::Controller> make_preview_controller(
+    Env env, registry::Registry& registry, const std::string& directory,
+    std::function<bool(const std::string& path)> ignored) {
+  ManifestController::Options options{{directory}, "", std::move(ignored)};
+  return controllers::make_controller<ManifestController>(env, registry, std::move(options));
+}
 
 std::unique_ptr<Feature> make_feature() { return std::make_unique<ManifestsFeature>(); }
 

@@ -107,6 +107,9 @@ Task<void> ManifestController::run() {
   for (;;) {
     auto read = [directories = options_.directories] { return read_manifests(directories); };
     ManifestFiles scan_result = co_await env_.blocking->run(std::move(read));
+    if (options_.ignored) {
+      std::erase_if(scan_result.files, [&](const auto& f) { return options_.ignored(f.path); });
+    }
     const bool watching = watcher.watch(scan_result.directories);
     // Rescan to find files that were created in a new directory before it was watched.
     if (scan_result.directories != watched) {
@@ -127,6 +130,7 @@ Task<void> ManifestController::run() {
 }
 
 Task<void> ManifestController::save_record(const ManifestRecord* record) {
+  if (options_.record.empty()) co_return;
   auto write = [path = options_.record, copy = *record] { return copy.write(path); };
   const Result<void> written = co_await env_.blocking->run(std::move(write));
   if (!written)

@@ -23,7 +23,8 @@ class ManifestController {
  public:
   struct Options {
     std::vector<std::string> directories;
-    std::string record;  // the path of the ManifestRecord
+    std::string record;  // the path of the ManifestRecord; "": it is not saved
+    std::function<bool(const std::string& path)> ignored = {};  // files to leave out; may be unset
   };
   // `registry` outlives this, and this the group given to start().
   ManifestController(Env env, registry::Registry& registry, Options options);
