@@ -230,6 +230,13 @@ class Server {
     co_return Result<void>();
   }
 
+  Result<registry::Options> registry_options() {
+    SKIFF_TRY(registry::Options o, registry_options_of(options_));
+    o.shared = membership_->shared();
+    o.tokens = tokens_.get();
+    return o;
+  }
+
   Result<void> make_token_issuer() {
     SKIFF_TRY(auto key, pki::PrivateKey::from_pem(identity_.service_account_key_pem));
     apiserver::TokenOptions token_options{std::move(key), {}, "", {}};
@@ -247,9 +254,7 @@ class Server {
 
   Task<Result<void>> start_api() {
     SKIFF_CO_CHECK(make_token_issuer());
-    SKIFF_CO_TRY(auto registry_settings, registry_options_of(options_));
-    registry_settings.shared = membership_->shared();
-    registry_settings.tokens = tokens_.get();
+    SKIFF_CO_TRY(auto registry_settings, registry_options());
     registry_ =
         std::make_unique<registry::Registry>(api_env_, *store_, std::move(registry_settings));
     SKIFF_CO_CHECK(co_await registry_->start(core_tasks_));

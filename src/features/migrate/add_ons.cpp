@@ -3,7 +3,10 @@
 #include <algorithm>
 #include <set>
 
+#include "releases.hpp"
 #include "skiff/api/editors/core.hpp"
+#include "skiff/api/editors/networking.hpp"
+#include "skiff/api/helpers/conditions.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::migrate {
@@ -26,16 +29,9 @@ constexpr std::string_view kReplacedAddons[] = {"auth-delegator",
                                                 "rolebindings",
                                                 "traefik"};
 
-// k3s' controllers annotate what they apply with the kind and the name of the object that it is
-// for.
-bool is_applied_for(const Object& object, std::string_view group_version_kind) {
-  return object.view().annotations()["objectset.rio.cattle.io/owner-gvk"] == group_version_kind;
-}
-
 // The name of the manifest file that the object came from, or "".
 std::string addon_of(const Object& object) {
-  if (!is_applied_for(object, "k3s.cattle.io/v1, Kind=Addon")) return "";
-  return object.view().annotations()["objectset.rio.cattle.io/owner-name"];
+  return object.applied_for("k3s.cattle.io/v1, Kind=Addon").name;
 }
 
 bool is_named(const Object& object, std::string_view plural, std::string_view name) {
@@ -54,18 +50,47 @@ bool belongs_to_traefik_release(const Object& object) {
 // Whether the object configures Traefik in a way that the built-in Ingress controller cannot
 // follow.
 bool needs_traefik(const Object& object) {
+  using api::networkingv1::IngressClass;
   const bool is_traefik_kind =
-      object.group == "traefik.io" || object.group == "traefik.containo.us";
+      object.group == "traefik.io" || object.group == "traefik.containo.us" ||
+      (object.is<IngressClass>() && object.view().name() != "traefik" &&
+       IngressClass(object.document).spec().controller() == "traefik.io/ingress-controller");
   return (is_traefik_kind && !belongs_to_traefik_release(object)) ||
          is_named(object, "helmchartconfigs", "traefik");
+}
+
+// Traefik also serves the Ingresses that have no class, such as those that are older than it.
+void set_traefik_class(Object& object) {
+  using api::networkingv1::Ingress;
+  if (object.is<Ingress>() && Ingress(object.document).spec().ingress_class_name().empty() &&
+      !object.view().annotations().contains("kubernetes.io/ingress.class")) {
+    api::edit<Ingress>(object.document).spec().set_ingress_class_name("traefik");
+  }
+}
+
+// Of the objects for a HelmChart, its finished Job and the Job's permissions stay. A Job that was
+// interrupted would go on with its failure policy, and might reinstall the release.
+bool is_recreated_for_chart(const Object& object) {
+  if (!object.is("batch", "jobs")) {
+    return object.is<corev1::Secret>() || object.is<corev1::ConfigMap>();
+  }
+  return !api::is_condition_true(object.document, "Complete") &&
+         !api::is_condition_true(object.document, "Failed");
+}
+
+// k3s' schema of an Addon would prune the status that skiff writes.
+bool is_k3s_crd(const Object& object) {
+  const std::string& name = object.view().name();
+  return object.group == "apiextensions.k8s.io" &&
+         name.substr(name.find('.') + 1) == "k3s.cattle.io";
 }
 
 // What k3s and the upstream components in it generate, and skiff creates again or does not need.
 bool is_generated(const Object& object) {
   const auto view = object.view();
   const std::string& name = view.name();
-  if (object.group == "k3s.cattle.io") return true;
-  if (is_applied_for(object, "helm.cattle.io/v1, Kind=HelmChart")) return true;
+  if (object.group == "k3s.cattle.io" || is_k3s_crd(object)) return true;
+  if (!chart_of(object).name.empty()) return is_recreated_for_chart(object);
   if (object.is("apps", "daemonsets")) {
     return view.labels().contains("svccontroller.k3s.cattle.io/svcname");
   }
@@ -89,28 +114,33 @@ bool is_generated(const Object& object) {
 
 bool is_always_kept(const Object& object) {
   return object.is<corev1::Namespace>() || object.is<corev1::PersistentVolume>() ||
-         object.is<corev1::PersistentVolumeClaim>() || object.group == "apiextensions.k8s.io" ||
+         object.is<corev1::PersistentVolumeClaim>() ||
+         (object.group == "apiextensions.k8s.io" && !is_k3s_crd(object)) ||
          object.is("storage.k8s.io", "storageclasses");
 }
 
-// Adds the dependents of the objects in `uids`. The garbage collector would remove them too, but
-// their pods would start first.
+// Adds what controllers have created for the objects in `uids`. Other dependents are the user's.
 void add_dependents(const std::vector<Object>& objects, std::set<std::string>& uids) {
-  std::set<std::string> services;
+  constexpr std::string_view kControlled[] = {"controllerrevisions", "endpointslices", "pods",
+                                              "replicasets"};
+  std::set<api::NamespacedName> services;
+  std::set<api::NamespacedName> charts;
   for (const Object& object : objects) {
-    if (object.is<corev1::Service>() && uids.contains(object.view().uid())) {
-      services.insert(object.view().key().to_string());
-    }
+    if (!uids.contains(object.view().uid())) continue;
+    if (object.is<corev1::Service>()) services.insert(object.view().key());
+    if (object.is("helm.cattle.io", "helmcharts")) charts.insert(object.view().key());
   }
-  const auto is_removed = [&](auto owner) { return uids.contains(owner.uid()); };
+  const auto is_dependent = [&](const Object& object) {
+    if (object.is<corev1::Endpoints>()) return services.contains(object.view().key());
+    if (charts.contains(chart_of(object))) return true;
+    const auto owners = object.view().metadata().owner_references();
+    return std::ranges::count(kControlled, object.plural) != 0 && !owners.empty() &&
+           std::ranges::all_of(owners, [&](auto owner) { return uids.contains(owner.uid()); });
+  };
   for (std::size_t before = 0; before != uids.size();) {
     before = uids.size();
     for (const Object& object : objects) {
-      const auto owners = object.view().metadata().owner_references();
-      const bool dependent = object.is<corev1::Endpoints>()
-                                 ? services.contains(object.view().key().to_string())
-                                 : !owners.empty() && std::ranges::all_of(owners, is_removed);
-      if (dependent && !is_always_kept(object)) uids.insert(object.view().uid());
+      if (is_dependent(object)) uids.insert(object.view().uid());
     }
   }
 }
@@ -163,7 +193,8 @@ AddOns remove_add_ons(std::vector<Object>& objects) {
   std::set<std::string> uids;
   for (Object& object : objects) {
     const std::string addon = addon_of(object);
-    out.had_local_storage |= addon == "local-storage";
+    out.deployed.insert(addon);
+    if (removes_traefik) set_traefik_class(object);
     out.has_custom_dns |= is_named(object, "configmaps", "coredns-custom");
     if (is_always_kept(object)) continue;
     const bool replaced = std::ranges::count(kReplacedAddons, addon) != 0 ||
@@ -180,6 +211,10 @@ AddOns remove_add_ons(std::vector<Object>& objects) {
   add_dependents(objects, uids);
   uids.erase("");
   std::erase_if(objects, [&](const Object& object) { return uids.contains(object.view().uid()); });
+  for (Object& object : objects) {  // which the garbage collector would otherwise delete
+    object.edit_metadata().owner_references().erase_if(
+        [&](auto owner) { return uids.contains(owner.uid()); });
+  }
   return out;
 }
 

@@ -1,6 +1,7 @@
 // Removes from a k3s cluster's objects what skiff's built-in components replace. Pure functions.
 #pragma once
 
+#include <set>
 #include <string>
 #include <vector>
 
@@ -10,7 +11,8 @@ namespace skiff::migrate {
 
 struct AddOns {
   std::vector<std::string> removed;  // the workloads, Services and charts among the removed objects
-  bool had_local_storage = false;    // k3s ran its local-path-provisioner
+  std::set<std::string>
+      deployed;  // the names of the manifests that have objects, such as "coredns"
   // Why k3s' Traefik stays, as a Helm release; "" if it does not.
   std::string traefik_kept_for;
   bool has_custom_dns = false;
@@ -20,7 +22,7 @@ struct AddOns {
 bool is_packaged_file(std::string_view name);
 
 // Also removes what k3s' controllers have generated, and their finalizers. Never removes a
-// namespace, a CRD or a volume.
+// namespace, a volume or a CRD other than k3s' own, and leaves no reference to a removed owner.
 AddOns remove_add_ons(std::vector<Object>& objects);
 
 }  // namespace skiff::migrate

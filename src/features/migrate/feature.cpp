@@ -1,12 +1,18 @@
 // `skiff migrate`: imports a k3s cluster (docs/migrating-from-k3s.md).
 #include "skiff/migrate/feature.hpp"
 
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <sys/file.h>
+
 #include <cstdio>
 #include <filesystem>
 
 #include "copies.hpp"
+#include "dry_run.hpp"
 #include "import.hpp"
-#include "skiff/cli/connection.hpp"
+#include "skiff/base/program.hpp"
+#include "skiff/base/unique_fd.hpp"
 #include "skiff/cli/flags.hpp"
 #include "skiff/cli/paths.hpp"
 #include "skiff/process/process.hpp"
@@ -21,6 +27,15 @@ constexpr const char* kUsage =
     "data directory. Nothing of k3s is changed. Afterwards, run skiff install.\n\n"
     "Flags:\n";
 
+void print_sections(const std::vector<Plan::Section>& sections) {
+  for (const Plan::Section& section : sections) {
+    fmt::print("{}:\n", section.heading);
+    for (const std::string& line : section.lines) fmt::print("  {}\n", line);
+    fmt::print("{}\n", section.lines.empty() ? "  none\n" : "");
+  }
+  std::fflush(stdout);
+}
+
 void print_report(const Plan& plan) {
   if (plan.has_cluster()) std::printf("Objects to import: %zu\n", plan.objects.size());
   if (plan.has_cluster()) {
@@ -29,12 +44,8 @@ void print_report(const Plan& plan) {
                 api::release().text().c_str());
   }
   if (!plan.node_name.empty()) std::printf("This node: %s\n", plan.node_name.c_str());
-  for (const Plan::Section& section : plan.report) {
-    std::printf("\n%s:\n", section.heading.c_str());
-    for (const std::string& line : section.lines) std::printf("  %s\n", line.c_str());
-  }
   std::printf("\n");
-  std::fflush(stdout);
+  print_sections(plan.report);
 }
 
 Result<void> check_directories(const Request& request, const K3sDirectory& k3s) {
@@ -49,36 +60,61 @@ Result<void> check_directories(const Request& request, const K3sDirectory& k3s) 
   return check_destination(request);
 }
 
-Task<Result<void>> run_migration(Env env, Request request) {
-  SKIFF_CO_TRY(K3sDirectory k3s, K3sDirectory::open(request.from));
+// Two commands would each take the other for a running k3s.
+Result<UniqueFd> lock_source(const Request& request, const K3sDirectory& k3s) {
+  UniqueFd lock(::open(k3s.path().c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (lock && ::flock(lock.get(), (request.dry_run ? LOCK_SH : LOCK_EX) | LOCK_NB) == 0)
+    return lock;
+  const int error = errno;
+  if (error != EWOULDBLOCK) return errno_error(error, "failed to lock " + k3s.path());
+  return Error{Code::conflict, "another skiff migrate is reading " + k3s.path()};
+}
+
+Result<void> finish_dry_run(const Request& request, const K3sDirectory& k3s, const Plan& plan) {
+  SKIFF_TRY(const std::uint64_t needed, check_space(k3s, plan, request.data_dir));
+  if (plan.has_cluster()) {
+    const auto writes = preview_writes(k3s, plan);
+    if (!writes) return annotate(writes.error(), "failed to run the controllers on a copy");
+    print_sections(*writes);
+  }
+  fmt::print("The import needs {} of disk space. This was a dry run. Nothing was changed.\n",
+             format_mebibytes(needed));
+  return {};
+}
+
+Task<void> run_import(Task<Result<void>> importing, Result<void>* result) {
+  *result = co_await std::move(importing);
+}
+
+Result<void> run_migration(Request request) {
+  SKIFF_TRY(const K3sDirectory k3s, K3sDirectory::open(request.from));
+  SKIFF_TRY(const UniqueFd lock, lock_source(request, k3s));
   request.node_only = request.node_only || !k3s.is_server();
-  SKIFF_CO_CHECK(check_directories(request, k3s));
+  SKIFF_CHECK(check_directories(request, k3s));
   const std::string process_name = k3s.find_process_using();
   if (!process_name.empty() && !request.dry_run) {
-    co_return Error{Code::conflict, "process " + process_name + " is using " + k3s.path() +
-                                        "; stop k3s and its pods with k3s-killall.sh"};
+    return Error{Code::conflict, "process " + process_name + " is using " + k3s.path() +
+                                     "; stop k3s and its pods with k3s-killall.sh"};
   }
-  SKIFF_CO_TRY(Plan plan,
-               make_plan(request, k3s, process_name.empty() ? Writer::stopped : Writer::running));
+  SKIFF_TRY(Plan plan,
+            make_plan(request, k3s, process_name.empty() ? Writer::stopped : Writer::running));
   print_report(plan);
   if (plan.unsupported > 0 && !request.skip_unsupported) {
-    co_return invalid("some objects cannot be imported; set --skip-unsupported to leave them out");
+    return invalid("some objects cannot be imported; set --skip-unsupported to leave them out");
   }
   process::raise_file_limit();
-  if (request.dry_run) {
-    SKIFF_CO_TRY(const std::uint64_t needed, check_space(k3s, plan, request.data_dir));
-    std::printf("The import needs %s of disk space. This was a dry run. Nothing was changed.\n",
-                format_mebibytes(needed).c_str());
-    co_return Result<void>();
-  }
-  const char* role = k3s.is_server() ? "" : " --agent";
+  if (request.dry_run) return finish_dry_run(request, k3s, plan);
   const bool has_settings = !plan.settings.values.empty();
-  SKIFF_CO_CHECK(co_await import_plan(env, request, std::move(k3s), std::move(plan)));
+  Result<void> imported;
+  run_standalone([&](Env env) {
+    return run_import(import_plan(env, request, k3s, std::move(plan)), &imported);
+  });
+  if (!imported) return imported;
   std::printf("Imported into %s.\n", request.data_dir.c_str());
   if (has_settings) std::printf("The settings are in %s.\n", settings_path(request).c_str());
-  std::printf("To start skiff, run: skiff install%s%s\n", role,
+  std::printf("To start skiff, run: skiff install%s%s\n", k3s.is_server() ? "" : " --agent",
               request.node_only ? " -- --server URL --token TOKEN" : "");
-  co_return Result<void>();
+  return {};
 }
 
 int migrate_main(std::vector<std::string> args) {
@@ -115,7 +151,9 @@ int migrate_main(std::vector<std::string> args) {
     return help ? 0 : 1;
   }
   request.data_dir = cli::normal_path(request.data_dir);
-  return cli::run_command("migrate", [&](Env env) { return run_migration(env, request); });
+  const Result<void> done = run_migration(std::move(request));
+  if (!done) fmt::print(stderr, "skiff migrate: {}\n", done.error().message);
+  return done ? 0 : 1;
 }
 
 class MigrateFeature final : public Feature {

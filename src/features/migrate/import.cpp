@@ -60,12 +60,14 @@ class Destination {
   }
 
   // Discards what an interrupted import has left.
-  Result<void> begin() {
+  Result<void> begin(const Request& request) {
     if (!entry_exists(marker_path(data_dir_))) SKIFF_CHECK(process::claim_data_dir(data_dir_));
     lock_.reset(::open(data_dir_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
     if (!lock_ || ::flock(lock_.get(), LOCK_EX | LOCK_NB) != 0) {
       return errno_error(errno, "failed to lock " + data_dir_);
     }
+    // Another command may have filled it meanwhile, and the marker would make that unusable.
+    SKIFF_CHECK(check_destination(request));
     unfinished_ = true;
     SKIFF_CHECK(remove_entries());
     return files::write_private(marker_path(data_dir_), "");
@@ -161,7 +163,7 @@ Result<void> check_destination(const Request& request) {
 
 Task<Result<void>> import_plan(Env env, Request request, K3sDirectory k3s, Plan plan) {
   Destination destination(request.data_dir);
-  SKIFF_CO_CHECK(destination.begin());
+  SKIFF_CO_CHECK(destination.begin(request));
   backup::StagingDirectory stage(request.data_dir);
   SKIFF_CO_CHECK(stage.make());
   // Only now is the space of an interrupted import free again.

@@ -157,6 +157,13 @@ void use_storage_version(Crd crd, Object& object) {
 
 }  // namespace
 
+api::NamespacedName Object::applied_for(std::string_view group_version_kind) const {
+  const auto annotations = view().annotations();
+  if (annotations["objectset.rio.cattle.io/owner-gvk"] != group_version_kind) return {};
+  const std::string& ns = annotations["objectset.rio.cattle.io/owner-namespace"];
+  return {ns.empty() ? view().ns() : ns, annotations["objectset.rio.cattle.io/owner-name"]};
+}
+
 std::string Object::to_string() const { return view().kind() + " " + view().key().to_string(); }
 
 Result<DecodedObjects> decode_objects(Datastore datastore, const Decryption& decryption) {

@@ -31,6 +31,8 @@ struct Object {
   api::Editor<api::metav1::ObjectMeta> edit_metadata() {
     return api::edit<api::metav1::PartialObjectMetadata>(document).metadata();
   }
+  // The object of this kind for which one of k3s' controllers has applied this one, or no name.
+  api::NamespacedName applied_for(std::string_view group_version_kind) const;
   std::string to_string() const;  // "Deployment default/web"
 };
 

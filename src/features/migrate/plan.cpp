@@ -7,6 +7,7 @@
 #include <set>
 
 #include "add_ons.hpp"
+#include "releases.hpp"
 #include "skiff/api/emulation.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/networking.hpp"
@@ -186,9 +187,20 @@ void plan_volumes(const Request& request, Plan& plan) {
               std::move(volumes.in_place));
 }
 
-void plan_add_ons(const Request& request, Plan& plan) {
+void plan_add_ons(const Request& request, const K3sDirectory& k3s, Plan& plan) {
   AddOns add_ons = remove_add_ons(plan.objects);
   add_section(plan, "Add-ons that skiff's built-in components replace", std::move(add_ons.removed));
+  // A .skip file keeps k3s from deploying an add-on, as --disable does.
+  for (const std::string name : {"coredns", "local-storage", "traefik"}) {
+    if (add_ons.deployed.contains(name) || !k3s.has("server/manifests/" + name + ".yaml.skip"))
+      continue;
+    K3sFlags flags;
+    flags.emplace("disable", name);
+    plan.settings.append("disable", translate_flags(flags).values.at("disable"));
+  }
+  add_section(plan,
+              "Permissions that are kept. Whoever can run pods in the chart's namespace has them",
+              adopt_releases(plan.objects, k3s.path() + "/server/static"));
   std::vector<std::string> notes;
   if (!add_ons.traefik_kept_for.empty()) {
     plan.settings.append("disable", "ingress");
@@ -199,7 +211,7 @@ void plan_add_ons(const Request& request, Plan& plan) {
     notes.emplace_back("the ConfigMap coredns-custom has no effect on the built-in DNS server");
   }
   add_section(plan, "Add-ons that need your attention", std::move(notes));
-  if (add_ons.had_local_storage) {
+  if (add_ons.deployed.contains("local-storage")) {
     plan_volumes(request, plan);
   } else {
     plan.volumes.clear();  // they belong to a provisioner that the user has installed
@@ -222,7 +234,7 @@ Result<void> plan_cluster(const Request& request, const K3sDirectory& k3s, Write
   plan.unsupported = decoded.unsupported.size();
   SKIFF_CHECK(plan_own_node(plan));
   add_service_ranges(plan);
-  plan_add_ons(request, plan);
+  plan_add_ons(request, k3s, plan);
   plan_other_nodes(plan);
   add_section(plan, "Objects that cannot be imported", std::move(decoded.unsupported));
   return {};

@@ -98,7 +98,7 @@ bool translate_flag(const std::string& name, const std::string& value, Settings&
 }
 
 void add_flag(K3sFlags& flags, const std::string& name, const std::string& value) {
-  if (name != "disable") return void(flags.emplace(name, value));
+  if (name != "disable" && name != "node-label") return void(flags.emplace(name, value));
   for (const std::string_view part : split_nonempty(value, ", ")) flags.emplace(name, part);
 }
 
@@ -135,6 +135,12 @@ K3sFlags k3s_flags_of(api::corev1::Node node) {
       if (!out.contains(name)) add_flag(out, name, variable.value.as_string());
     }
   }
+  std::erase_if(out, [&](const auto& flag) {
+    std::string_view value = flag.second;
+    const std::string_view key = next_token(value, '=');
+    return flag.first == "node-label" &&
+           (!node.labels().contains(key) || node.labels()[key] != value);
+  });
   return out;
 }
 

@@ -97,7 +97,7 @@ def a_dry_run_lists_the_differences():
     report = migrate("--dry-run").stdout
     sections = {part.split("\n")[0]: part for part in report.split("\n\n")}
     for heading, lines in {
-        "Other nodes": [f"{AGENT}, with --node-label=site=edge"],
+        "Other nodes": [AGENT],
         "Add-ons that skiff": ["Deployment kube-system/coredns", "Deployment kube-system/traefik"],
         "Volumes whose data is missing": [LOST_VOLUME],
         "Directories that are not copied": ["pvc-orphan"],
@@ -220,7 +220,7 @@ def what_other_nodes_and_volumes_would_lose_is_reported():
     shutil.copytree(k3s / "server/db", work / "in-use")
     state, storage = work / "in-use/state.db", "/var/lib/rancher/k3s/storage"
     flags = "agent --server https://box -d /srv/k3s --flannel-iface wg0 --private-registry /etc/rancher/k3s/r.yaml"
-    k3s_data.insert_node(state, "far", 2, flags, "v1.34.1+k3s1")
+    k3s_data.insert_node(state, "far", 2, f"{flags} --node-label site=far,gone=x", "v1.34.1+k3s1", {"site": "far"})
     volume = {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "own"}}
     k3s_data.insert_object(state, "persistentvolumes/own", {**volume, "spec": {"local": {"path": f"{storage}/own"}}})
     pod = harness.busybox_pod("p", volumes=[{"name": n, "hostPath": {"path": f"/srv/{n}"}} for n in ("k3s", "k3s2")])
@@ -229,6 +229,7 @@ def what_other_nodes_and_volumes_would_lose_is_reported():
     report = migrate("--dry-run", "--datastore", state).stdout
     lines = report.partition("Before you uninstall k3s")[2].split("\n\n")[0].splitlines()[1:]
     check({line.split()[0] for line in lines} == {"/etc/rancher/k3s/r.yaml", f"{storage}/own", "/srv/k3s"}, report)
+    check("far, with --node-label=site=far " in report, report)
     check("--flannel-iface wg0 (Node far)" in report and "https://box" not in report, report)
 
 
@@ -307,6 +308,23 @@ def interrupt_each_rename(root, data):
             check("run skiff migrate again" in done.stderr, f"killed at rename {renames}: {done.stderr}")
         migrate(source=root, data=data)
         check(sorted(data.rglob("*")) == whole, f"killed at rename {renames}: {set(data.rglob('*')) ^ set(whole)}")
+
+
+def a_second_import_at_the_same_time_changes_nothing():
+    """The first waits for its EncryptionConfiguration, after it has found the data directory empty."""
+    root, other = make_small_node("first")[0], make_small_node("second")[0]
+    pipe, trace = work / "pipe", work / "trace"
+    os.mkfifo(pipe)
+    with memory_disk("100m") as disk:
+        args = ["migrate", "--from", root, "-d", disk / "data", "--config", disk / "c", "--encryption-config", pipe]
+        strace = ["strace", "-o", trace, "-e", "trace=rename", cluster.skiff, *args]
+        with subprocess.Popen(strace, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as first:
+            with open(pipe, "w") as config:
+                refused("another skiff migrate", source=root)
+                migrate(source=other, data=disk / "data")
+                json.dump(k3s_data.encryption_config(), config)
+            check("exists" in first.communicate(timeout=120)[1], "both have imported")
+    check("rename" not in trace.read_text(), "it marked the other's import as incomplete")
 
 
 def workloads_run_with_their_data_and_addresses():
@@ -468,6 +486,7 @@ try:
         a_database_that_k3s_no_longer_writes_is_refused,
         free_space_is_checked_first,
         an_interrupted_import_does_not_start_and_can_be_repeated,
+        a_second_import_at_the_same_time_changes_nothing,
         workloads_run_with_their_data_and_addresses,
         old_credentials_stay_valid,
         a_legacy_token_is_revoked_through_its_secret,

@@ -36,7 +36,7 @@ def migrate(machine, flags=""):
 
 
 def join(machine, command, name):
-    flags = re.search(rf"^  {name}(?: \(server\))?, with (.*)", reports[first], re.M)[1]
+    flags = re.search(rf"^  {name}(?: \(server\))?(?:, with |$)(.*)", reports[first], re.M)[1]
     machine.shell(f"{command} {flags}".replace("--server URL --token TOKEN", join_flags()))
 
 

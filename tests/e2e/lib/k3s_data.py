@@ -37,17 +37,24 @@ def write(path, text):
     path.write_text(text)
 
 
+def delete_object(database, key):
+    with contextlib.closing(sqlite3.connect(database)) as kine, kine:
+        kine.execute("delete from kine where name = ?", (f"/registry/{key}",))
+
+
 def insert_object(database, key, document):
     """Adds it to kine's database, as JSON, which kube-apiserver reads too."""
+    delete_object(database, key)
     with contextlib.closing(sqlite3.connect(database)) as kine, kine:
         insert = "insert into kine (name, created, deleted, prev_revision, value) values (?, 1, 0, 0, ?)"
         kine.execute(insert, (f"/registry/{key}", json.dumps(document).encode()))
 
 
-def insert_node(database, name, number, arguments, version):
+def insert_node(database, name, number, arguments, version, labels=None):
     annotations = {"k3s.io/node-args": json.dumps(arguments.split())}
     uid = f"00000000-0000-4000-8000-{number:012}"
     metadata = {"name": name, "uid": uid, "creationTimestamp": "2026-01-01T00:00:00Z", "annotations": annotations}
+    metadata["labels"] = labels or {}
     spec = {"podCIDR": f"10.42.{number}.0/24", "podCIDRs": [f"10.42.{number}.0/24"]}
     status = {"nodeInfo": {"kubeletVersion": version}}
     node = {"apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": spec, "status": status}
