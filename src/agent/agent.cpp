@@ -183,8 +183,9 @@ class Agent {
       encryption = membership::Encryption::open(env_, options_);
     }
     if (!encryption) return encryption.error();
-    offline_store_ = std::make_unique<OfflineStore>(
-        env_, options_.data_dir + "/offline", (*encryption)->encryptor(), options_.autonomous);
+    SKIFF_TRY(const auto encryptor, (*encryption)->root_key_encryptor());
+    offline_store_ = std::make_unique<OfflineStore>(env_, options_.data_dir + "/offline", encryptor,
+                                                    options_.autonomous);
     offline_store_->load();
     offline_client_ = std::make_unique<OfflineClient>(env_, connection_->client(), *offline_store_,
                                                       options_.node_name);

@@ -1,5 +1,7 @@
 // `skiff server remove`, `skiff token`, `skiff encryption`, `skiff upgrade`: administration of a
 // running server.
+#include <fmt/format.h>
+
 #include <cstdio>
 #include <functional>
 
@@ -8,7 +10,6 @@
 #include "skiff/commands/commands.hpp"
 #include "skiff/membership/join.hpp"
 #include "skiff/pki/certificate.hpp"
-#include "skiff/pki/encryption.hpp"
 #include "skiff/process/options.hpp"
 
 namespace skiff::commands {
@@ -55,96 +56,42 @@ Task<Result<void>> create_token(Env env, AdminArguments arguments) {
   co_return Result<void>();
 }
 
-struct ServerClient {
-  std::string name;
-  std::shared_ptr<client::HttpClient> client;
-};
-
-// Returns all servers, because each has its own encryption state.
-Task<Result<std::vector<ServerClient>>> all_servers(Env env, AdminArguments arguments) {
-  SKIFF_CO_TRY(const auto client, co_await cli::make_member_client(env, arguments.cluster));
-  SKIFF_CO_TRY(const api::Value status,
-               co_await cli::send_request(client.get(), http::Method::get, "/skiff/v1/status"));
-  if (cli::uses_etcd(status) && !status["quorum"].as_bool()) {
-    co_return Error{Code::unavailable,
-                    "failed to list servers: etcd is unavailable: " + status["error"].as_string()};
-  }
-  std::vector<ServerClient> out;
-  const auto servers = status["servers"].items();
-  for (const api::Value& s : servers) {
-    if (servers.size() == 1) {
-      out.push_back({s["name"].as_string(), client});
-      break;
-    }
-    auto connecting = cli::make_member_client(env, arguments.cluster, s["address"].as_string());
-    SKIFF_CO_TRY(auto other, co_await std::move(connecting));
-    out.push_back({s["name"].as_string(), std::move(other)});
-  }
-  co_return out;
+std::string describe_root_key(const api::Value& key, const api::Value& status) {
+  if (key["id"] == status["nextRootKey"]) return "takes over once all servers have it";
+  if (key["needed"].as_bool()) return status.has("nextRootKey") ? "still needed" : "in use";
+  if (!key.has("retired")) return "not needed by the servers; older snapshots may need it";
+  return fmt::format("no longer needed by the servers; snapshots taken until {} need it",
+                     key["retired"].as_string());
 }
 
-void print_encryption(const std::string& name, const api::Value& e) {
-  std::printf("%s: %s encrypted with key %s, keys %s (%s)\n", name.c_str(),
-              e["kinds"].as_string().c_str(), e["encrypting"].as_string().c_str(),
-              e["source"].as_string().c_str(), e["from"].as_string().c_str());
-  if (!e["done"].as_bool()) {
-    std::printf("  re-encrypting: %lld of %lld objects done\n",
-                static_cast<long long>(e["rewritten"].as_int()),
-                static_cast<long long>(e["total"].as_int()));
+void print_encryption(const api::Value& status) {
+  fmt::print("{} encrypted with data key {}\n", status["kinds"].as_string(),
+             status["encrypting"].as_string());
+  if (status["reencrypting"].as_bool()) fmt::print("  re-encrypting\n");
+  fmt::print("root keys: {} ({})\n", status["source"].as_string(), status["from"].as_string());
+  for (const api::Value& key : status["rootKeys"].items()) {
+    fmt::print("  {}: {}\n", key["id"].as_string(), describe_root_key(key, status));
   }
-  const auto keys = e["keys"].items();
-  for (std::size_t i = 1; i < keys.size(); ++i) {
-    const char* state = e["oldKeysNeeded"].as_bool()
-                            ? "still needed for history or for objects not yet re-encrypted"
-                            : "no longer needed and can be removed";
-    std::printf("  older key %s: %s\n", keys[i].as_string().c_str(), state);
+  for (const api::Value& server : status["waitingFor"].items()) {
+    fmt::print("waiting for server {} to get the new root key\n", server.as_string());
   }
-}
-
-Task<Result<void>> send_to_all_servers(std::vector<ServerClient>* servers, std::string path,
-                                       std::string body, bool print_status) {
-  for (const ServerClient& server : *servers) {
-    const http::Method method =
-        path.ends_with("/encryption") ? http::Method::get : http::Method::post;
-    const auto response = co_await cli::send_request(server.client.get(), method, path, body);
-    if (!response) co_return annotate(response.error(), server.name);
-    if (print_status) print_encryption(server.name, *response);
-  }
-  co_return Result<void>();
-}
-
-Task<Result<void>> print_encryption_json(std::vector<ServerClient>* servers, std::string path) {
-  api::Value items = api::Value::array();
-  for (const ServerClient& server : *servers) {
-    auto response = co_await cli::send_request(server.client.get(), http::Method::get, path);
-    if (!response) co_return annotate(response.error(), server.name);
-    response->set("server", server.name);
-    items.push_back(std::move(*response));
-  }
-  cli::print_json(api::Value::object({{"items", items}}));
-  co_return Result<void>();
 }
 
 Task<Result<void>> encryption(Env env, AdminArguments arguments) {
-  SKIFF_CO_CHECK(arguments.output.check(arguments.positional[0], "status"));
-  SKIFF_CO_TRY(auto servers, co_await all_servers(env, arguments));
-  const std::string root = "/skiff/v1/encryption";
   const std::string verb = arguments.positional[0];
-  if (arguments.output.json()) co_return co_await print_encryption_json(&servers, root);
-  if (verb == "status") co_return co_await send_to_all_servers(&servers, root, "", true);
-  if (verb == "reload")
-    co_return co_await send_to_all_servers(&servers, root + "/reload", "", true);
-  // Distribute the key to all servers before any uses it. An unreachable server prevents the
-  // rotation.
-  const pki::EncryptionKeys key = pki::EncryptionKeys::generate(*env.random);
-  api::Value body = api::Value::object({{"key", key.to_text()}, {"encrypt", false}});
-  std::string text = api::to_json(body);
-  SKIFF_CO_CHECK(co_await send_to_all_servers(&servers, root + "/keys", std::move(text), false));
-  body.set("encrypt", true);
-  text = api::to_json(body);
-  SKIFF_CO_CHECK(co_await send_to_all_servers(&servers, root + "/keys", text, false));
-  // Servers keep their old keys until a second activation confirms that the first reached them all.
-  co_return co_await send_to_all_servers(&servers, root + "/keys", std::move(text), true);
+  SKIFF_CO_CHECK(arguments.output.check(verb, "status"));
+  SKIFF_CO_TRY(const auto client, co_await cli::make_member_client(env, arguments.cluster));
+  const bool reads = verb == "status";
+  const std::string path = reads ? "/skiff/v1/encryption" : "/skiff/v1/encryption/" + verb;
+  auto requesting =
+      cli::send_request(client.get(), reads ? http::Method::get : http::Method::post, path);
+  SKIFF_CO_TRY(const api::Value status, co_await std::move(requesting));
+  if (arguments.output.json()) {
+    cli::print_json(status);
+  } else {
+    print_encryption(status);
+  }
+  co_return Result<void>();
 }
 
 void print_upgrade_status(const api::Value& status) {
@@ -260,15 +207,14 @@ int encryption_main(std::vector<std::string> args) {
   arguments.output.add_to(flags);
   const int code = parse_admin_arguments(
       flags, arguments, args, "encryption",
-      "usage: skiff encryption status     show the keys for encryption at rest and rotation "
-      "progress\n"
-      "       skiff encryption rotate     generate a new key and re-encrypt all encrypted "
-      "resources\n"
-      "       skiff encryption reload     reload the keys from their file or command\n",
+      "usage: skiff encryption status        show the keys for encryption at rest\n"
+      "       skiff encryption rotate        re-encrypt all objects with a new data key\n"
+      "       skiff encryption rotate-root   replace a generated root key, and the data key\n"
+      "       skiff encryption reload        read your own root keys again, and use the first\n",
       [](const AdminArguments& a) {
         return a.positional.size() == 1 &&
                (a.positional[0] == "status" || a.positional[0] == "rotate" ||
-                a.positional[0] == "reload");
+                a.positional[0] == "rotate-root" || a.positional[0] == "reload");
       });
   return code >= 0 ? code : run_action(std::move(arguments), "encryption", encryption);
 }

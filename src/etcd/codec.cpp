@@ -44,6 +44,15 @@ Result<std::string> Codec::decrypt(std::string_view key, const Envelope& e) cons
   return value;
 }
 
+Result<void> Codec::use_data_keys(const std::vector<store::Record>& records) {
+  for (const store::Record& record : records) {
+    if (record.item->key != store::kDataKeysKey) continue;
+    SKIFF_CHECK(store::use_data_keys(encryptor_, *record.item));
+    data_keys_revision_ = record.item->modified;
+  }
+  return {};
+}
+
 store::Author Codec::author(const std::string& name) {
   if (name.empty()) return nullptr;
   const auto it = authors_.find(name);
@@ -64,6 +73,7 @@ Result<store::Record> Codec::make(std::string key, Envelope e, Revision created,
   item->created = created;
   item->modified = modified;
   item->attributes = std::move(e.attributes);
+  SKIFF_CHECK(store::load_data_keys(encryptor_.get(), *item));
   store::Record record;
   record.item = std::move(item);
   record.previous = e.previous;

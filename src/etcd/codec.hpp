@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "envelope.hpp"
+#include "skiff/store/data_keys.hpp"
 #include "wire.hpp"
 
 namespace skiff::etcd {
@@ -63,6 +64,11 @@ class Codec {
   // Returns an envelope's decrypted value.
   Result<std::string> decrypt(std::string_view key, const Envelope& envelope) const;
 
+  // Encrypts with the data keys among `records` from now on, which must be the newest ones.
+  Result<void> use_data_keys(const std::vector<store::Record>& records);
+  // The revision of those keys, or 0.
+  Revision data_keys_revision() const noexcept { return data_keys_revision_; }
+
   const Keys keys;
 
  private:
@@ -71,6 +77,7 @@ class Codec {
   store::Author author(const std::string& name);
 
   std::shared_ptr<const store::Encryptor> encryptor_;
+  Revision data_keys_revision_ = 0;
   std::unordered_map<std::string, store::Author> authors_;
 };
 

@@ -192,6 +192,7 @@ Result<void> EtcdLog::handle_watch_response(const WatchResponse& response,
     if (assembled.records.front().item->modified < next_revision_) {
       return Error{Code::invalid, "etcd's response is malformed: duplicate revision"};
     }
+    SKIFF_CHECK(codec_.use_data_keys(assembled.records));
     newest_ = assembled.records.back();
     next_revision_ = newest_->item->modified + 1;
     auto records = std::make_shared<std::vector<store::Record>>(std::move(assembled.records));
@@ -213,6 +214,7 @@ Task<Result<void>> EtcdLog::resync() {
   auto listing = co_await list(all, 0, 0);
   if (!listing) co_return listing.error();
   SKIFF_CO_CHECK(co_await refresh_compacted(listing->revision));
+  SKIFF_CO_CHECK(codec_.use_data_keys(listing->records));
   Recovered at;
   at.revision = listing->revision;
   at.compacted = compacted_;

@@ -61,6 +61,7 @@ Task<Result<EtcdLog::Recovered>> EtcdLog::replay(std::function<void(store::Recor
     if (read.error().code != Code::expired || tries == 4) co_return read.error();
   }
   SKIFF_CO_CHECK(co_await refresh_compacted(listing.revision));
+  SKIFF_CO_CHECK(codec_.use_data_keys(listing.records));
   remember_newest(listing.records);
   for (store::Record& record : listing.records) each(std::move(record));
   next_revision_ = listing.revision + 1;

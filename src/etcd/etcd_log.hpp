@@ -74,7 +74,8 @@ class EtcdLog final : public store::Log {
     std::optional<Envelope> envelope;
   };
   struct WriteResult {
-    Revision revision = 0;  // 0: the key was not as expected
+    bool stale_data_keys = false;  // nothing was written, because etcd has other data keys
+    Revision revision = 0;         // 0: the key was not as expected
     KeyState found;
   };
   Task<void> run_jobs();

@@ -7,7 +7,8 @@
 namespace skiff::etcd {
 namespace {
 
-constexpr int kMaxAttempts = 64;  // conflict retries for an Op without a precondition
+constexpr int kMaxAttempts = 64;            // conflict retries for an Op without a precondition
+constexpr Duration kDataKeysDelay = 100ms;  // for the watch to deliver new data keys
 constexpr std::size_t kMaxJobs = 50'000;
 constexpr std::size_t kMaxBytes = 256U << 20U;
 
@@ -163,6 +164,10 @@ Task<Result<Revision>> EtcdLog::commit_job(JobPtr job) {
     const auto written = co_await write(job, std::move(known));
     if (!written) co_return written.error();
     if (written->revision != 0) co_return written->revision;
+    if (written->stale_data_keys) {
+      co_await env_.clock->sleep_for(kDataKeysDelay);
+      continue;
+    }
     const KeyState& found = written->found;
     if (auto rejected = rejection(op, found.exists, found.modified)) co_return *rejected;
     if (!op.guards.empty()) {
@@ -211,6 +216,12 @@ Task<Result<EtcdLog::WriteResult>> EtcdLog::write(JobPtr job, KeyState known) {
   }
   txn.else_range({name, "", 0, 1, true});
   add_conditions(txn, codec_.keys, op);
+  // This server may not have seen a rotation yet, or a restore of etcd that has removed its key.
+  const Revision data_keys = envelope.encrypted ? codec_.data_keys_revision() : 0;
+  if (data_keys != 0) {
+    const std::string key = codec_.keys.object(store::kDataKeysKey);
+    txn.require(key, "", data_keys).else_range({key, "", 0, 1, true});
+  }
   const std::uint64_t write_id = envelope.write_id;
   bool maybe_applied = false;
   const auto response = co_await gateway_.call("/v3/kv/txn", std::move(txn).body(), &maybe_applied);
@@ -235,9 +246,13 @@ Task<Result<EtcdLog::WriteResult>> EtcdLog::write(JobPtr job, KeyState known) {
     co_return out;
   }
   if (op.election_term != 0) {
-    const bool leads = read->ranges.size() == 2 && !read->ranges[1].kvs.empty() &&
+    const bool leads = read->ranges.size() >= 2 && !read->ranges[1].kvs.empty() &&
                        read->ranges[1].kvs[0].modified == op.election_term;
     if (!leads) co_return unavailable("this server is no longer the leader: nothing was written");
+  }
+  if (data_keys != 0 && !read->ranges.empty()) {
+    const auto& stored = read->ranges.back().kvs;
+    out.stale_data_keys = stored.empty() || stored[0].modified != data_keys;
   }
   if (!read->ranges.empty() && !read->ranges[0].kvs.empty()) {
     const KeyValue& kv = read->ranges[0].kvs[0];

@@ -110,7 +110,7 @@ Task<Result<std::string>> fetch_ca(Env env, process::ServerOptions options, Join
 }
 
 Result<void> save_keys(const process::ServerOptions& options, const api::Value& response,
-                       const JoinToken& token) {
+                       const JoinToken& token, const Encryption& encryption) {
   const std::string directory = options.data_dir + "/pki";
   const pki::KeyPair ca{response["ca"].as_string(), response["caKey"].as_string()};
   SKIFF_TRY(const auto cluster_ca, pki::CertificateAuthority::load(ca));
@@ -121,8 +121,11 @@ Result<void> save_keys(const process::ServerOptions& options, const api::Value& 
   }
   const std::string account_key = response["serviceAccountKey"].as_string();
   SKIFF_TRY([[maybe_unused]] const auto key, pki::PrivateKey::from_pem(account_key));
-  const std::string encryption = response["encryptionKeys"].as_string();
-  if (!encryption.empty()) SKIFF_CHECK(Encryption::adopt(options, encryption));
+  const std::string& root_keys = response["encryptionKeys"].as_string();
+  if (!root_keys.empty() && encryption.source() == Encryption::Source::generated) {
+    SKIFF_TRY(const auto keys, pki::EncryptionKeys::parse(root_keys));
+    SKIFF_CHECK(encryption.add_root_keys(keys));
+  }
   SKIFF_CHECK(files::write_private(directory + "/service-account.key", account_key));
   SKIFF_CHECK(import_trust_files(directory, response["files"]));
   return pki::save_key_pair(directory, "ca", ca);
@@ -293,6 +296,10 @@ Task<Result<void>> join_cluster(Env env, process::ServerOptions options, std::st
                                         {"version", process::kubernetes_version()}});
   body.set("settings", cluster_settings(options));
   body.set("clusterVersions", store::ClusterVersions::supported().to_string());
+  SKIFF_CO_TRY(const auto encryption, Encryption::open(env, options));
+  for (const std::string& key : encryption->root_keys().ids())
+    body.member("rootKeys").push_back(key);
+  body.set("ownRootKeys", encryption->source() != Encryption::Source::generated);
   http::ClientRequest request;
   request.method = http::Method::post;
   request.url = options.server + "/skiff/v1/join";
@@ -300,7 +307,7 @@ Task<Result<void>> join_cluster(Env env, process::ServerOptions options, std::st
   request.body = api::to_json(body);
   SKIFF_CO_TRY(const api::Value response,
                co_await send_join_request(env, &client, std::move(request)));
-  const auto save = [&] { return save_keys(options, response, token); };
+  const auto save = [&] { return save_keys(options, response, token, *encryption); };
   co_return co_await env.blocking->run(save);
 }
 

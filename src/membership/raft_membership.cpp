@@ -488,15 +488,6 @@ bool RaftMembership::has_caught_up() const {
   return log_->status().applied > 0 && find(me_.id).has_value();
 }
 
-bool RaftMembership::old_entries_compacted(store::Revision revision) {
-  if (!log_) return false;
-  const raft::RaftStatus s = log_->status();
-  if (compaction_revision_ != revision) compaction_target_ = s.last;
-  compaction_revision_ = revision;
-  // Entries are retained behind the snapshot, and a restart decrypts those too.
-  return s.first > compaction_target_;
-}
-
 api::Value RaftMembership::status() const {
   api::Value servers = api::Value::array();
   const raft::RaftStatus s = log_->status();

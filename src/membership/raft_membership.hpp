@@ -73,7 +73,6 @@ class RaftMembership final : public ClusterMembership {
   bool shared() const override { return true; }
   // https://... of the leader; "" when it is not known, or is this server.
   std::string leader_address() const override;
-  bool old_entries_compacted(store::Revision revision) override;
   // False only while a server that has just joined has yet to apply its own membership.
   bool has_caught_up() const;
 
@@ -98,8 +97,6 @@ class RaftMembership final : public ClusterMembership {
   std::unique_ptr<http::Client> peers_;  // for readiness probes
   std::unique_ptr<raft::Entries> entries_;
   raft::RaftLog* log_ = nullptr;  // owned by the store
-  std::optional<store::Revision> compaction_revision_;
-  raft::Index compaction_target_ = 0;  // the last entry when that revision was first asked about
 };
 
 inline bool path_exists(const std::string& path) {

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <array>
 #include <limits>
+#include <set>
 
 #include "openssl.hpp"
 #include "skiff/base/text.hpp"
@@ -20,7 +21,6 @@ constexpr std::size_t kIdBytes = 8;
 constexpr std::size_t kNonceBytes = 12;
 constexpr std::size_t kTagBytes = 16;
 constexpr std::size_t kHeaderBytes = 1 + kIdBytes + kNonceBytes;
-constexpr std::size_t kMaxKeys = 64;
 constexpr std::string_view kIdContext{"skiff seal key\0", 15};
 
 using CipherPtr = std::unique_ptr<EVP_CIPHER_CTX, OpensslFree<EVP_CIPHER_CTX_free>>;
@@ -91,9 +91,11 @@ struct EncryptionKeys::Impl {
   std::vector<Key> keys;
 };
 
+EncryptionKeys::EncryptionKeys() : impl_(std::make_shared<Impl>()) {}
+
 Result<EncryptionKeys> EncryptionKeys::parse(std::string_view text) {
   auto impl = std::make_shared<Impl>();
-  impl->keys.reserve(kMaxKeys);  // so that growing leaves no copy of a key behind
+  std::set<std::string> seen;
   std::size_t number = 0;
   while (!text.empty()) {
     const std::size_t end = text.find('\n');
@@ -101,13 +103,8 @@ Result<EncryptionKeys> EncryptionKeys::parse(std::string_view text) {
     text.remove_prefix(end == std::string_view::npos ? text.size() : end + 1);
     ++number;
     if (line.empty() || line.front() == '#') continue;
-    if (impl->keys.size() == kMaxKeys) {
-      return Error{Code::bad_request, "more than " + std::to_string(kMaxKeys) + " keys"};
-    }
     SKIFF_TRY(const Key key, parse_key(line, number));
-    const bool duplicate = std::any_of(impl->keys.begin(), impl->keys.end(),
-                                       [&](const Key& k) { return k.id == key.id; });
-    if (!duplicate) impl->keys.push_back(key);
+    if (seen.insert(key.id).second) impl->keys.push_back(key);
   }
   if (impl->keys.empty()) return Error{Code::bad_request, "no key found"};
   return EncryptionKeys(std::move(impl));
@@ -129,39 +126,24 @@ std::string EncryptionKeys::to_text() const {
   return out;
 }
 
-EncryptionKeys EncryptionKeys::with_new_key(Random& random) const {
+EncryptionKeys EncryptionKeys::with_new_key(Random& random) const { return with(generate(random)); }
+
+EncryptionKeys EncryptionKeys::with(const EncryptionKeys& first) const {
   auto impl = std::make_shared<Impl>();
-  impl->keys.reserve(kMaxKeys);
-  impl->keys.push_back(new_key(random));
-  for (const Key& key : impl_->keys) {
-    if (impl->keys.size() < kMaxKeys) impl->keys.push_back(key);
+  std::set<std::string_view> seen;
+  for (const Impl* list : {first.impl_.get(), impl_.get()}) {
+    for (const Key& key : list->keys) {
+      if (seen.insert(key.id).second) impl->keys.push_back(key);
+    }
   }
   return EncryptionKeys(std::move(impl));
 }
 
-EncryptionKeys EncryptionKeys::with(const EncryptionKeys& more, bool first) const {
-  auto impl = std::make_shared<Impl>();
-  impl->keys.reserve(kMaxKeys);
-  const auto known = [](const std::vector<Key>& list, const Key& key) {
-    return std::any_of(list.begin(), list.end(), [&](const Key& k) { return k.id == key.id; });
-  };
-  const auto add = [&](const std::vector<Key>& list, const std::vector<Key>* excluded) {
-    for (const Key& key : list) {
-      if (impl->keys.size() < kMaxKeys && (!excluded || !known(*excluded, key)))
-        impl->keys.push_back(key);
-    }
-  };
-  if (first) add(more.impl_->keys, nullptr);
-  add(impl_->keys, &more.impl_->keys);
-  if (!first) add(more.impl_->keys, nullptr);
-  return EncryptionKeys(std::move(impl));
-}
-
-EncryptionKeys EncryptionKeys::keep(std::size_t count) const {
-  auto impl = std::make_shared<Impl>();
-  const std::size_t kept = std::clamp<std::size_t>(count, 1, impl_->keys.size());
-  impl->keys.assign(impl_->keys.begin(), impl_->keys.begin() + static_cast<std::ptrdiff_t>(kept));
-  return EncryptionKeys(std::move(impl));
+Result<EncryptionKeys> EncryptionKeys::select(std::string_view id) const {
+  for (const Key& key : impl_->keys) {
+    if (to_hex(key.id) == id) return EncryptionKeys(std::make_shared<Impl>(Impl{{key}}));
+  }
+  return Error{Code::not_found, "the key " + std::string(id) + " is missing"};
 }
 
 std::size_t EncryptionKeys::size() const noexcept { return impl_->keys.size(); }
@@ -176,6 +158,7 @@ std::string EncryptionKeys::encrypt(Random& random, std::string_view name,
                                     std::string_view value) const {
   SKIFF_ENSURE(value.size() < std::numeric_limits<int>::max() / 2,
                "the value is too large to encrypt");
+  SKIFF_ENSURE(size() > 0, "there is no key to encrypt with");
   const Key& key = impl_->keys.front();
   std::string out;
   out.resize(value.size() + kEncryptionOverhead);
@@ -214,8 +197,7 @@ Result<std::string> EncryptionKeys::decrypt(std::string_view name,
                                 [&](const Key& k) { return k.id == id; });
   if (key == impl_->keys.end()) {
     return Error{Code::not_found, std::string(name) + " is encrypted with the key " + *key_id +
-                                      ", which is not among the encryption keys given: start with "
-                                      "the file or command that has it"};
+                                      ", which is missing"};
   }
   const std::string_view ciphertext =
       encrypted.substr(kHeaderBytes, encrypted.size() - kHeaderBytes - kTagBytes);

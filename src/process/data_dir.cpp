@@ -111,8 +111,7 @@ Result<void> check_state_is_present(const ServerOptions& options) {
   const std::string datastore = NodeRecord::read(directory).datastore;
   std::vector<const char*> required;
   // Both files are written only after a database was created.
-  const bool had_database = !datastore.empty() || is_present(directory + "/state.db-mark") ||
-                            is_present(directory + "/pki/encryption.json");
+  const bool had_database = !datastore.empty() || is_present(directory + "/state.db-mark");
   // A member of a Raft cluster may get its database back from the others.
   if (had_database && datastore != "raft") required.push_back("/state.db");
   if (!datastore.empty()) {

@@ -83,10 +83,10 @@ void add_storage_flags(cli::Flags& f, ServerOptions& o) {
   f.add("encrypt", &o.encrypt, "KIND,...",
         "resources to encrypt at rest, such as secrets,configmaps, or none (default secrets)");
   f.add("encryption-keys", &o.encryption_keys, "FILE",
-        "encryption key file with one base64 32-byte key per line; the first encrypts, all decrypt "
+        "file with the root keys, one base64 32-byte key per line, newest first "
         "(default: generated in the data directory)");
   f.add("encryption-keys-command", &o.encryption_keys_command, "CMD",
-        "shell command that prints the encryption keys, so that they are not stored on disk");
+        "shell command that prints the root keys, so that they are not stored on disk");
 }
 
 void add_server_flags(cli::Flags& f, ServerOptions& o) {

@@ -280,23 +280,7 @@ class Impl final : public HttpNetwork, public http::Handler {
 
   Result<void> receive_post(const http::Request& request) {
     if (request.path != kRaftPath) return Error{Code::not_found, "path not found"};
-    const auto& certificate = request.connection ? request.connection->client_certificate
-                                                 : std::optional<http::ClientCertificate>();
-    if (!certificate) {
-      const std::string reason =
-          request.connection ? request.connection->client_certificate_error : std::string();
-      return Error{Code::forbidden, "a server's client certificate is required" +
-                                        (reason.empty() ? std::string() : ": " + reason)};
-    }
-    const auto& groups = certificate->organizations;
-    if (std::find(groups.begin(), groups.end(), options_.organization) == groups.end()) {
-      return Error{Code::forbidden, "the certificate of " + certificate->common_name +
-                                        " is not a server certificate of this cluster"};
-    }
-    if (certificate->not_after < env_.clock->wall()) {
-      return Error{Code::forbidden,
-                   "the certificate of " + certificate->common_name + " has expired"};
-    }
+    SKIFF_CHECK(check_peer(request, options_.organization, env_.clock->wall()));
     if (request.method != http::Method::post)
       return Error{Code::method_not_allowed, "only POST is allowed"};
     const auto decoded = decode_post(request.body);
@@ -305,8 +289,8 @@ class Impl final : public HttpNetwork, public http::Handler {
       if (receiver_) receiver_(std::string(frame));
     }
     if (decoded->fragment) {
-      auto whole =
-          reassembler_.add(certificate->common_name, *decoded->fragment, options_.max_frame_bytes);
+      auto whole = reassembler_.add(request.connection->client_certificate->common_name,
+                                    *decoded->fragment, options_.max_frame_bytes);
       if (!whole) return whole.error();
       if (*whole && receiver_) receiver_(std::move(**whole));
     }
@@ -328,6 +312,27 @@ class Impl final : public HttpNetwork, public http::Handler {
 
 std::unique_ptr<HttpNetwork> make_http_network(Env env, HttpNetworkOptions options) {
   return std::make_unique<Impl>(env, std::move(options));
+}
+
+Result<void> check_peer(const http::Request& request, std::string_view organization, WallTime now) {
+  const auto& certificate = request.connection ? request.connection->client_certificate
+                                               : std::optional<http::ClientCertificate>();
+  if (!certificate) {
+    const std::string reason =
+        request.connection ? request.connection->client_certificate_error : std::string();
+    return Error{Code::forbidden, "a server's client certificate is required" +
+                                      (reason.empty() ? std::string() : ": " + reason)};
+  }
+  const auto& groups = certificate->organizations;
+  if (std::find(groups.begin(), groups.end(), organization) == groups.end()) {
+    return Error{Code::forbidden, "the certificate of " + certificate->common_name +
+                                      " is not a server certificate of this cluster"};
+  }
+  if (certificate->not_after < now) {
+    return Error{Code::forbidden,
+                 "the certificate of " + certificate->common_name + " has expired"};
+  }
+  return {};
 }
 
 }  // namespace skiff::raft

@@ -29,7 +29,11 @@ Task<void> RaftLogImpl::apply_loop() {
     after_event();
     start_flush();
     compact_when_due();
-    co_await apply_signal_.wait();
+    if (apply_error_.empty()) {
+      co_await apply_signal_.wait();
+    } else {
+      co_await env_.clock->sleep_for(kInnerRetryDelay);  // a missing root key may be loaded
+    }
   }
 }
 
@@ -37,8 +41,7 @@ Task<void> RaftLogImpl::apply_loop() {
 Task<bool> RaftLogImpl::apply_one() {
   const Index committed = core_.committed();
   const Index index = applied_ + 1;
-  if (transfers_.installing() || !fatal_error_.empty() || damaged() || inner_.full())
-    co_return false;
+  if (transfers_.installing() || damaged() || inner_.full()) co_return false;
   if (committed < index || entries_.last() < index) co_return false;
   switch (entries_.at(index).kind) {
     case Entry::Kind::servers:
@@ -57,15 +60,21 @@ Task<bool> RaftLogImpl::apply_one() {
     co_return true;
   }
   const auto outcome = co_await apply_records(index);
-  if (!outcome) {
-    fatal_error_ =
+  if (outcome) {
+    apply_error_.clear();
+  } else if (apply_error_.empty()) {
+    apply_error_ =
         "entry " + std::to_string(index) + " of the Raft log: " + outcome.error().message;
-    log::error("raft", "failed to apply Raft entry; replication to this server has stopped",
-               {{"error", fatal_error_}});
+    log::error("raft", "failed to apply Raft entry; retrying", {{"error", apply_error_}});
     status_signal_.notify_all();
-    co_return false;
   }
-  co_return true;
+  co_return outcome.has_value();
+}
+
+void RaftLogImpl::track_applied(const Record& record) {
+  digest_.apply(record);
+  // This server has decoded or written the record, so it has the keys.
+  (void)store::use_data_keys(encryptor_, *record.item);
 }
 
 void RaftLogImpl::apply_servers(Index index) {
@@ -82,7 +91,7 @@ void RaftLogImpl::apply_local_append(LocalAppends::Span span) {
   for (Index i = span.first; i <= span.last; ++i) {
     const store::Records records = entries_.take_records(i);
     inner_.add(*records);
-    for (const Record& record : *records) digest_.apply(record);
+    for (const Record& record : *records) track_applied(record);
     applied_revision_ = records->back().item->modified;
   }
   applied_ = span.last;
@@ -106,7 +115,7 @@ Task<Result<void>> RaftLogImpl::apply_records(Index index) {
   if (!unapplied.empty()) {
     applied_revision_ = unapplied.back().item->modified;
     inner_.add(unapplied);
-    for (const Record& record : unapplied) digest_.apply(record);
+    for (const Record& record : unapplied) track_applied(record);
     auto records = std::make_shared<const std::vector<Record>>(std::move(unapplied));
     if (listener_ != nullptr) listener_->deliver(std::move(records));
   }

@@ -68,8 +68,9 @@ void RaftLogImpl::state_loaded(Index index) {
 // Call when the inner log has been replaced by `snapshot`.
 void RaftLogImpl::adopt_snapshot(IncomingSnapshot& snapshot) {
   applied_revision_ = snapshot.at().revision;
+  apply_error_.clear();
   digest_ = StateDigest();
-  for (const store::Record& record : snapshot.records()) digest_.apply(record);
+  for (const store::Record& record : snapshot.records()) track_applied(record);
   state_loaded(snapshot.metadata().index);
   if (integrity_ != Integrity::verified) set_integrity(Integrity::unverified, "");
   transfers_.end_install();

@@ -36,15 +36,25 @@ Result<void> check_database_age(store::Revision revision, store::Revision expect
   return {};
 }
 
+Result<Entries::Loaded> read_entries(const std::string& directory) {
+  EntriesOptions options;
+  options.directory = directory;
+  SKIFF_TRY(const auto segments, Segments::open(std::move(options), {}));
+  return segments->load();
+}
+
 }  // namespace
+
+Result<void> read_data_keys(const std::string& directory, const store::Encryptor* encryptor) {
+  SKIFF_TRY(const Entries::Loaded loaded, read_entries(directory));
+  preload_data_keys(loaded.entries, encryptor);
+  return {};
+}
 
 Result<std::vector<store::Record>> read_unapplied_records(const std::string& directory,
                                                           store::Revision revision,
                                                           const store::Encryptor* encryptor) {
-  EntriesOptions options;
-  options.directory = directory;
-  SKIFF_TRY(const auto segments, Segments::open(std::move(options), {}));
-  SKIFF_TRY(const Entries::Loaded loaded, segments->load());
+  SKIFF_TRY(const Entries::Loaded loaded, read_entries(directory));
   std::vector<store::Record> tail;
   for (const Entry& entry : loaded.entries) {
     if (entry.kind != Entry::Kind::records) continue;
@@ -155,32 +165,40 @@ Task<Result<Entries::Loaded>> RaftLogImpl::prepare() {
 Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay_inner(
     const std::function<void(Record)>& each) {
   if (options_.inner_open_error) co_return *options_.inner_open_error;
+  // The inner log is read first, because it may have the only copy of the data keys.
+  std::vector<Record> stored;
+  std::function<void(Record)> keep = [&](Record record) { stored.push_back(std::move(record)); };
+  const InnerLog::Handle inner = inner_.use();
+  const auto recovered = co_await inner->replay(std::move(keep));
+  if (!recovered) co_return recovered.error();
   std::map<std::string, Record> newer;
   std::vector<Record> tail;
   for (Index i = entries_.first(); i <= applied_; ++i) {
     const Entry& entry = entries_.at(i);
     if (entry.kind != Entry::Kind::records) continue;
     auto records = decode_records(*entry.data, options_.encryptor.get());
+    if (!records && records.error().code == Code::not_found &&
+        records.error().reason != store::kUnreadableKeys) {
+      co_return make_error(Code::invalid, store::kDamagedDatabase,
+                           "the database does not match the Raft log: " + records.error().message);
+    }
     if (!records) co_return records.error();
     for (Record& r : *records) {
       newer.insert_or_assign(r.item->key, r);
       tail.push_back(std::move(r));
     }
   }
-  std::function<void(Record)> filter = [&](Record record) {
+  for (Record& record : stored) {
     const auto it = newer.find(record.item->key);
-    if (it != newer.end() && it->second.item->modified > record.item->modified) return;
-    digest_.apply(record);
+    if (it != newer.end() && it->second.item->modified > record.item->modified) continue;
+    track_applied(record);
     each(std::move(record));
-  };
-  const InnerLog::Handle inner = inner_.use();
-  const auto recovered = co_await inner->replay(std::move(filter));
-  if (!recovered) co_return recovered.error();
+  }
   SKIFF_CO_CHECK(check_database_age(recovered->revision, disk_.snapshot().revision, tail));
   Recovered out = *recovered;
   for (auto& [key, record] : newer) {
     if (record.item->modified <= recovered->revision || record.erase) continue;
-    digest_.apply(record);
+    track_applied(record);
     each(record);
   }
   std::erase_if(tail, [&](const Record& r) { return r.item->modified <= recovered->revision; });
@@ -229,6 +247,7 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay(std::function<void(Reco
   disk_.loaded(loaded.state, loaded.snapshot);
   entries_.reset(loaded.first, loaded.entries);
   applied_ = std::max(loaded.snapshot.index, std::min(loaded.committed, entries_.last()));
+  preload_data_keys(loaded.entries, options_.encryptor.get());
   Result<Recovered> recovered = co_await replay_inner(each);
   if (!recovered) {
     SKIFF_CO_TRY(const bool repairable, has_other_voters());
@@ -262,7 +281,7 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay(std::function<void(Reco
 
 Error RaftLogImpl::write_rejection() const {
   if (closing_) return {Code::unavailable, "the server is stopping; nothing was written"};
-  if (!fatal_error_.empty()) return {Code::unavailable, fatal_error_};
+  if (!apply_error_.empty()) return {Code::unavailable, apply_error_};
   if (!integrity_problem_.empty()) return unavailable("nothing was written: " + integrity_problem_);
   if (!disk_.failure().empty()) return {Code::unavailable, disk_.failure()};
   if (is_stuck()) return unavailable("nothing was written: " + local_failure());
@@ -279,7 +298,7 @@ Result<Index> RaftLogImpl::submit_records(std::span<const Record> records, Recor
   Entry entry;
   entry.term = core_.term();
   entry.data = std::make_shared<const std::string>(
-      encode_records(records, options_.encryptor.get(), cluster_version_));
+      encode_records(records, encryptor_.get(), cluster_version_));
   skiff_update update;
   if (core_.submit(entry, update) != 0) return write_rejection();
   const Index index = update.first;
@@ -327,7 +346,7 @@ Task<Result<void>> RaftLogImpl::append(Records records) {
 }
 
 LeaderRole RaftLogImpl::leader_role() const {
-  if (!started_ || closing_ || !fatal_error_.empty() || removed_) return LeaderRole::none;
+  if (!started_ || closing_ || !apply_error_.empty() || removed_) return LeaderRole::none;
   if (integrity_ != Integrity::verified) return LeaderRole::none;
   if (leading()) {
     const bool ready = applied_ >= term_start_index_ && !appends_.failing() &&
@@ -347,7 +366,7 @@ bool RaftLogImpl::has_leader_contact() const {
 }
 
 bool RaftLogImpl::is_stuck() const {
-  return !fatal_error_.empty() || latency_.stalled() ||
+  return !apply_error_.empty() || latency_.stalled() ||
          (inner_.full() && !inner_.failure().empty());
 }
 

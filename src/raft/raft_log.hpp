@@ -28,6 +28,7 @@
 #include "local_appends.hpp"
 #include "peers.hpp"
 #include "requests.hpp"
+#include "skiff/store/data_keys.hpp"
 #include "storage/disk_queue.hpp"
 #include "storage/entry_window.hpp"
 #include "storage/inner_log.hpp"
@@ -117,6 +118,7 @@ class RaftLogImpl final : public RaftLog {
   Task<void> apply_loop();
   Task<bool> apply_one();
   void apply_local_append(LocalAppends::Span span);
+  void track_applied(const store::Record& record);
   void apply_servers(Index index);
   Task<Result<void>> apply_records(Index index);
   void start_flush();
@@ -207,6 +209,7 @@ class RaftLogImpl final : public RaftLog {
 
   Env env_;
   RaftOptions options_;
+  store::EncryptorPtr encryptor_ = options_.encryptor;  // with the data keys that were applied last
   store::ClusterVersion cluster_version_ = store::ClusterVersions::supported().oldest;
   store::LogListener* listener_ = nullptr;
   Signal apply_signal_;   // an entry may be ready to apply
@@ -269,7 +272,7 @@ class RaftLogImpl final : public RaftLog {
   bool started_ = false;
   bool closing_ = false;
   bool closed_ = false;
-  std::string fatal_error_;  // the permanent failure, if any
+  std::string apply_error_;  // why the next entry cannot be applied, if it cannot
   std::optional<TimePoint> timer_deadline_;
   TaskGroup tasks_;
 };

@@ -396,7 +396,7 @@ Task<Result<void>> RaftLogImpl::reset_now() {
 // --- Status.
 
 std::string RaftLogImpl::local_failure() const {
-  if (!fatal_error_.empty()) return fatal_error_;
+  if (!apply_error_.empty()) return apply_error_;
   if (!disk_.failure().empty()) return disk_.failure();
   if (latency_.stalled()) return "the disk does not complete writes of the Raft log";
   return inner_.failure().empty() ? integrity_problem_ : inner_.failure();

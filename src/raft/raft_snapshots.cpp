@@ -77,6 +77,7 @@ Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing outgoing, 
   chunk.at.compacted = applied_revision_;
   chunk.at.resumable = applied_revision_;
   const Digest expected = digest_.at(applied_revision_);
+  const store::EncryptorPtr encryptor = encryptor_;  // the state lacks later data keys
   Digest read{expected.revision};
   ++peers_[to].snapshots;
   if (chunk.metadata.term == 0) co_return Error{Code::unavailable, "no entry has been applied yet"};
@@ -99,8 +100,7 @@ Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing outgoing, 
       bytes += record.item->value.size() + record.item->key.size() + 128;
       records.push_back(std::move(record));
       if (bytes < options_.snapshot_chunk_bytes) continue;
-      const std::string encoded =
-          encode_records(records, options_.encryptor.get(), cluster_version_);
+      const std::string encoded = encode_records(records, encryptor.get(), cluster_version_);
       chunk.records = encoded;
       SKIFF_CO_CHECK(co_await send_chunk(to, outgoing, chunk));
       records.clear();
@@ -109,7 +109,7 @@ Task<Result<void>> RaftLogImpl::send_state(Id to, Transfers::Outgoing outgoing, 
     }
   }
   SKIFF_CO_CHECK(check_state_read(read, expected));
-  const std::string encoded = encode_records(records, options_.encryptor.get(), cluster_version_);
+  const std::string encoded = encode_records(records, encryptor.get(), cluster_version_);
   chunk.records = encoded;
   chunk.last = true;
   SKIFF_CO_CHECK(co_await send_chunk(to, outgoing, chunk));

@@ -11,6 +11,7 @@
 #include "skiff/membership/readiness.hpp"
 #include "skiff/membership/trust.hpp"
 #include "skiff/pki/certificate.hpp"
+#include "skiff/raft/http_network.hpp"
 
 namespace skiff::server {
 namespace {
@@ -34,7 +35,8 @@ ClusterApi::ClusterApi(Env env, const process::ServerOptions& options,
       identity_(identity),
       registry_(registry),
       encryption_(encryption),
-      membership_(membership) {}
+      membership_(membership),
+      key_rotation_(env, encryption, registry.store(), membership, identity) {}
 
 Task<void> ClusterApi::handle(http::Request request, http::Exchange& exchange) {
   const Response result = co_await dispatch(&request);
@@ -68,13 +70,11 @@ Task<ClusterApi::Response> ClusterApi::dispatch(const http::Request* request) {
   if (path == "/skiff/v1/upgrade/finalize" && method == http::Method::post) {
     co_return co_await upgrade(true);
   }
-  if (path == "/skiff/v1/encryption" && method == http::Method::get) co_return encryption_.status();
-  if (path == "/skiff/v1/encryption/reload" && method == http::Method::post) {
-    SKIFF_CO_CHECK(co_await encryption_.reload());
-    co_return encryption_.status();
-  }
-  if (path == "/skiff/v1/encryption/keys" && method == http::Method::post) {
-    co_return co_await add_encryption_key(request);
+  if (path.starts_with("/skiff/v1/encryption")) co_return co_await encryption(request);
+  if (path == membership::KeyRotation::kNextRootKeyPath && method == http::Method::get) {
+    SKIFF_CO_CHECK(raft::check_peer(*request, raft::kPeerOrganization, env_.clock->wall()));
+    SKIFF_CO_TRY(const std::string key, key_rotation_.next_root_key());
+    co_return api::Value::object({{"key", key}});
   }
   co_return unknown_path();
 }
@@ -134,6 +134,11 @@ Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
   if (bad_name || !url || !url->tls) {
     co_return Error{Code::bad_request, "the request lacks a name or an https address"};
   }
+  std::vector<std::string> root_keys;
+  for (const api::Value& key : (*body)["rootKeys"].items()) root_keys.push_back(key.as_string());
+  auto preparing =
+      key_rotation_.prepare_join(record.name, root_keys, !(*body)["ownRootKeys"].as_bool());
+  SKIFF_CO_CHECK(co_await std::move(preparing));
   apiserver::NodeBindings bindings(registry_);
   const std::vector<std::string> hosts;  // the new server records them when it starts
   SKIFF_CO_CHECK(co_await bindings.bind_server(record.name, hosts));
@@ -275,13 +280,21 @@ Task<void> ClusterApi::measure_readiness(api::Value* report) {
     report->set("quorum", false);
 }
 
-Task<ClusterApi::Response> ClusterApi::add_encryption_key(const http::Request* request) {
-  const auto body = api::parse_json(request->body);
-  if (!body) co_return Error{Code::bad_request, "the request body is not valid JSON"};
-  std::string key = (*body)["key"].as_string();
-  const bool encrypt = (*body)["encrypt"].as_bool();
-  SKIFF_CO_CHECK(co_await encryption_.add_key(std::move(key), encrypt));
-  co_return encryption_.status();
+Task<ClusterApi::Response> ClusterApi::encryption(const http::Request* request) {
+  const std::string& path = request->path;
+  const bool post = request->method == http::Method::post;
+  if (path == "/skiff/v1/encryption" && request->method == http::Method::get) {
+    if (request->query.get("local") == "true") co_return key_rotation_.local_status();
+  } else if (path == "/skiff/v1/encryption/rotate" && post) {
+    SKIFF_CO_CHECK(co_await key_rotation_.rotate_data_key());
+  } else if (path == "/skiff/v1/encryption/rotate-root" && post) {
+    SKIFF_CO_CHECK(co_await key_rotation_.rotate_root_key());
+  } else if (path == "/skiff/v1/encryption/reload" && post) {
+    SKIFF_CO_CHECK(co_await key_rotation_.reload());
+  } else {
+    co_return unknown_path();
+  }
+  co_return co_await key_rotation_.status();
 }
 
 }  // namespace skiff::server

@@ -138,6 +138,7 @@ class Server {
     SKIFF_CO_CHECK(
         co_await membership::adopt_cluster_version(&clock_, store_.get(), membership_.get()));
     SKIFF_CO_CHECK(co_await membership::select_release(env_, store_.get(), &options_));
+    SKIFF_CO_CHECK(co_await encryption_->initialize(store_.get()));
     SKIFF_CO_CHECK(co_await start_api());
     SKIFF_CO_CHECK(write_startup_files());
     co_return co_await start_components();
@@ -401,11 +402,8 @@ class Server {
               [this](TaskGroup& group) { membership_->start(group, [this] { request_stop(); }); });
     supervise(env_, "cluster-version", core_tasks_,
               [this](TaskGroup& group) { group.spawn("cluster version", watch_version()); });
-    supervise(env_, "encryption", core_tasks_, [this](TaskGroup& group) {
-      encryption_->start(group, *store_, [this](store::Revision revision) {
-        return membership_->old_entries_compacted(revision);
-      });
-    });
+    supervise(env_, "encryption", core_tasks_,
+              [this](TaskGroup& group) { cluster_api_->key_rotation().start(group); });
     supervise(env_, "certificates", core_tasks_, [this](TaskGroup& group) {
       group.spawn("certificates",
                   membership::rotate_identity(
@@ -491,7 +489,7 @@ class Server {
   Task<void> reload_on_signal() {
     for (;;) {
       co_await reload_signals_->async_wait(asio::use_awaitable);
-      const Result<void> read = co_await encryption_->reload();
+      const Result<void> read = co_await cluster_api_->key_rotation().reload();
       if (!read)
         log::error("server", "failed to reload encryption keys; keeping the current keys",
                    {{"error", read.error()}});

@@ -3,6 +3,7 @@
 #include <cerrno>
 #include <fstream>
 
+#include "skiff/store/data_keys.hpp"
 #include "skiff/store/format.hpp"
 #include "snapshot_format.hpp"
 
@@ -100,13 +101,15 @@ class Reader {
     const KeepEncrypted keep;
     while (!rest.empty()) {
       auto record = get_record(rest, each ? encryptor : &keep);
+      if (!record && !keys_loaded_)
+        return annotate(keys_loaded_.error(), "failed to decrypt the snapshot");
       if (!record) return annotate(record.error(), "the snapshot " + info_.path + " has");
       if (record->item->key <= last_key_ && info_.keys != 0)
         return corrupt_error("keys out of order");
       if (record->item->modified > info_.revision)
         return corrupt_error("record newer than the snapshot revision");
       last_key_ = record->item->key;
-      ++info_.keys;
+      if (info_.keys++ == 0) keys_loaded_ = load_data_keys(encryptor, *record->item);
       if (each) each(std::move(*record));
     }
     return {};
@@ -122,21 +125,11 @@ class Reader {
                : Result<void>(corrupt_error("trailing data"));
   }
 
-  // Checking needs no keys.
-  struct KeepEncrypted final : Encryptor {
-    bool covers(std::string_view) const override { return false; }
-    std::string encrypt(std::string_view, std::string_view value) const override {
-      return std::string(value);
-    }
-    Result<std::string> decrypt(std::string_view, std::string_view encrypted) const override {
-      return std::string(encrypted);
-    }
-  };
-
   std::ifstream in_;
   SnapshotInfo info_;
   std::string body_;
   std::string last_key_;
+  Result<void> keys_loaded_;  // a failure matters only if a value is encrypted
 };
 
 }  // namespace
@@ -148,7 +141,10 @@ Result<SnapshotInfo> check_snapshot(const std::string& path) {
 Result<SnapshotInfo> load_snapshot(const std::string& path, const SnapshotOptions& options,
                                    const std::function<void(Record)>& each) {
   SKIFF_CHECK(check_snapshot(path));
-  return Reader(path).run(options.encryptor.get(), each);
+  // Data keys from elsewhere would hide that the file cannot be decrypted by itself.
+  const auto* source = DataKeyEncryptor::from(options.encryptor.get());
+  const EncryptorPtr encryptor = source != nullptr ? source->without_keys() : options.encryptor;
+  return Reader(path).run(encryptor.get(), each);
 }
 
 }  // namespace skiff::store

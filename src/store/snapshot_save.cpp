@@ -1,6 +1,7 @@
 // Saves a snapshot. Items are collected on the event loop, one slice per iteration, and a pool
 // thread encodes and writes them.
 #include "skiff/base/atomic_file.hpp"
+#include "skiff/store/data_keys.hpp"
 #include "skiff/store/store.hpp"
 #include "snapshot_format.hpp"
 
@@ -11,7 +12,7 @@ constexpr std::size_t kKeysPerIteration = 1000;  // keys gathered in one turn of
 constexpr std::size_t kBlockBytes = 1U << 20U;   // a block is closed once it is this large
 
 Result<SnapshotInfo> write_snapshot(SnapshotInfo info, const std::vector<ItemPtr>& items,
-                                    const Encryptor* encryptor) {
+                                    EncryptorPtr encryptor) {
   files::AtomicFile file(info.path);
   SKIFF_CHECK(file.open());
   std::string header(kSnapshotMagic);
@@ -21,7 +22,8 @@ Result<SnapshotInfo> write_snapshot(SnapshotInfo info, const std::vector<ItemPtr
   SKIFF_CHECK(file.write(encode_block(BlockType::metadata, index++, encode_metadata(info))));
   std::string body;
   for (const ItemPtr& item : items) {
-    put_record(body, *item, encryptor);
+    SKIFF_CHECK(use_data_keys(encryptor, *item));
+    put_record(body, *item, encryptor.get());
     if (body.size() < kBlockBytes) continue;
     SKIFF_CHECK(file.write(encode_block(BlockType::records, index++, body)));
     body.clear();
@@ -55,7 +57,7 @@ Result<SnapshotInfo> save_items(const std::string& path, const std::vector<ItemP
   info.cluster = options.cluster;
   info.revision = revision;
   info.time = now;
-  Result<SnapshotInfo> written = write_snapshot(std::move(info), items, options.encryptor.get());
+  Result<SnapshotInfo> written = write_snapshot(std::move(info), items, options.encryptor);
   if (!written) return save_error(written.error(), path);
   return written;
 }

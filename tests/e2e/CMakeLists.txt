@@ -23,8 +23,10 @@ set_tests_properties(e2e.client_libraries e2e.envtest_go e2e.sample_operator e2e
 set_tests_properties(e2e.documents e2e.installers PROPERTIES RESOURCE_LOCK default_cgroup)
 # It must complete thousands of TLS handshakes within the server's timeout for a first request.
 set_tests_properties(e2e.anonymous_memory PROPERTIES RUN_SERIAL ON)
-add_test(NAME e2e.failover_etcd COMMAND ${run} failover --etcd)
-set_tests_properties(e2e.failover_etcd PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT ${timeout})
+foreach(name encryption_commands failover)
+  add_test(NAME e2e.${name}_etcd COMMAND ${run} ${name} --etcd)
+  set_tests_properties(e2e.${name}_etcd PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT ${timeout})
+endforeach()
 # The same with the oldest kubectl that is still in common use.
 add_test(NAME e2e.kubectl_verbs_1.30 COMMAND ${run} kubectl_verbs)
 set_tests_properties(e2e.kubectl_verbs_1.30 PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT ${timeout} ENVIRONMENT SKIFF_KUBECTL=1.30)

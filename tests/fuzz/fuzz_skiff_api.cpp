@@ -47,6 +47,8 @@ struct Server {
     Env& env = cluster.env();
     identity = membership::load_or_create_identity(env, options, "10.43.0.1").value();
     encryption = std::move(membership::Encryption::open(env, options).value());
+    asio::co_spawn(env.executor, encryption->initialize(&cluster.registry().store()),
+                   [](auto...) {});
     api.emplace(env, options, identity, cluster.registry(), *encryption, membership);
     for (const std::string_view path : server::ClusterApi::kAuthorizedPaths) mount(path);
     for (const std::string_view path : server::ClusterApi::kBootstrapPaths) mount(path);
@@ -125,9 +127,8 @@ std::span<const std::string_view> fuzz_seeds() {
       "DELETE servers/b",
       "GET encryption",
       "POST encryption/reload",
-      "POST "
-      "encryption/"
-      "keys\n{\"key\":\"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\",\"encrypt\":false}",
+      "POST encryption/rotate",
+      "GET next-root-key",
       "GET store",
       "GET state?revision=2",
       "GET history?resource=nodes&version=v1&name=a&after=1&until=900&limit=2",

@@ -3,6 +3,7 @@
 
 #include "etcd_fixture.hpp"
 #include "skiff/http/client.hpp"
+#include "skiff/store/data_keys.hpp"
 
 using namespace skiff;
 using namespace skiff::etcd;
@@ -440,6 +441,48 @@ TEST_CASE("etcd authentication with user name and password") {
       CHECK(refused.error().message.find('\n') == std::string::npos);
       CHECK(refused.error().message.find("secret") == std::string::npos);
       CHECK(refused.error().message.find("guess") == std::string::npos);
+    }
+  };
+  fixture.run(body);
+}
+
+TEST_CASE("a write that overtakes the watch uses the newest data keys") {
+  // Stores the record of the keys instead of the value.
+  struct ShowKeys final : store::DataKeyEncryptor {
+    explicit ShowKeys(std::string_view record) : keys(record) {}
+    bool covers(std::string_view key) const override { return key != store::kDataKeysKey; }
+    std::string encrypt(std::string_view, std::string_view) const override { return keys; }
+    Result<std::string> decrypt(std::string_view, std::string_view value) const override {
+      return std::string(value);
+    }
+    Result<store::EncryptorPtr> with_keys(std::string_view record) const override {
+      return store::EncryptorPtr(std::make_shared<ShowKeys>(record));
+    }
+    store::EncryptorPtr without_keys() const override { return std::make_shared<ShowKeys>(""); }
+    Result<std::string> create_keys(std::string_view) const override { return keys; }
+    std::string keys;
+  };
+  EtcdFixture fixture;
+  EtcdOptions options = fixture.options();
+  options.encryptor = std::make_shared<ShowKeys>("");
+  Server& a = fixture.add(options);
+  auto body = [&]() -> Task<void> {
+    co_await fixture.begin(a);
+    const std::string name(store::kDataKeysKey);
+    store::Revision revision = 0;
+    for (int i = 0; i < 10; ++i) {
+      // They are encoded together, and sent on separate connections.
+      std::vector<store::Op> ops(1, put(name, std::to_string(i), revision));
+      if (i > 0) ops.push_back(put("/secret/" + std::to_string(i), "value", 0));
+      const auto results = co_await a.log->forward(std::move(ops));
+      revision = results.front().value();
+      const store::Revision last = std::max(revision, results.back().value());
+      co_await a.mirror.reach(last);
+    }
+    std::string newest;
+    for (const store::Record& record : a.mirror.delivered) {
+      if (record.item->key == name) newest = record.item->value;
+      CHECK(record.item->value == newest);
     }
   };
   fixture.run(body);

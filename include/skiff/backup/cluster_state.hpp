@@ -25,7 +25,7 @@ struct ClusterState {
 Task<Result<ClusterState>> read_database(Env env, store::SqliteOptions options);
 // Creates and closes a database at options.path, which must not exist, with `records` (in any
 // order). Revisions continue above `min_revision`, so that watches and continue tokens from another
-// history expire.
+// history expire. It gets a new data key, under the first root key of options.encryptor.
 Task<Result<void>> build_database(Env env, store::SqliteOptions options,
                                   std::vector<store::Record> records, store::Revision min_revision);
 
@@ -35,7 +35,7 @@ Result<store::SnapshotInfo> write_snapshot(const ClusterState& state, const std:
                                            const store::SnapshotOptions& options, WallTime now);
 
 // Removes what the cluster's CA and keys determine, and its controllers create again: the published
-// CA certificates, and the bindings of node names to keys.
+// CA certificates, the data keys, and the bindings of node names to keys.
 void remove_published_keys(ClusterState& state);
 // Removes bootstrap tokens, and the tokens in ServiceAccount token Secrets. They would give the
 // holder of a copy access to the original.

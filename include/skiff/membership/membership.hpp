@@ -86,8 +86,6 @@ class ClusterMembership {
   virtual Result<void> set_identity(const Identity& /*identity*/) { return {}; }
   // Lets the datastore use the formats of `version`, which this build supports.
   virtual void set_cluster_version(store::ClusterVersion /*version*/) {}
-  // Whether the log entries up to `revision`, which this server has applied, are gone.
-  virtual bool old_entries_compacted(store::Revision /*revision*/) { return true; }
   virtual Task<Result<void>> admit(ServerRecord record) = 0;
   virtual Task<Result<void>> remove(std::string name) = 0;
   // {"quorum": BOOL, "servers": [...], "datastore": TEXT}, as seen by this server.

@@ -30,6 +30,8 @@ namespace skiff::pki {
 // Copies share the keys, which are wiped from memory when the last copy is destroyed.
 class EncryptionKeys {
  public:
+  // No keys. It cannot encrypt.
+  EncryptionKeys();
   // Parses one base64-encoded 32-byte key per line (as from `openssl rand -base64 32`), skipping
   // blank lines and # comments. Fails with bad_request, giving the line number but never its
   // content.
@@ -41,12 +43,12 @@ class EncryptionKeys {
   std::string to_text() const;
   // Returns these keys preceded by a new one, which becomes the encryption key.
   EncryptionKeys with_new_key(Random& random) const;
-  // Returns these keys merged with `more`, which goes in front (and so encrypts) if `first`, else
-  // at the end. A key in both takes its position from `more`.
-  EncryptionKeys with(const EncryptionKeys& more, bool first) const;
-  // The first `count` keys only; at least one stays.
-  EncryptionKeys keep(std::size_t count) const;
+  // Returns `first`, followed by those of these keys that it lacks.
+  EncryptionKeys with(const EncryptionKeys& first) const;
+  // Returns the key with this ID alone, or not_found.
+  Result<EncryptionKeys> select(std::string_view id) const;
 
+  bool contains(std::string_view id) const { return select(id).has_value(); }
   std::size_t size() const noexcept;
   // The keys' ids as 16 hexadecimal digits, in order. They reveal nothing about the keys.
   std::vector<std::string> ids() const;

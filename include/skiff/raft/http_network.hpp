@@ -14,12 +14,16 @@
 namespace skiff::raft {
 
 inline constexpr std::string_view kRaftPath = "/skiff/raft/v1";
+inline constexpr std::string_view kPeerOrganization = "skiff:servers";
+
+// Fails with forbidden unless the request has a valid client certificate of that organization.
+Result<void> check_peer(const http::Request& request, std::string_view organization, WallTime now);
 
 struct HttpNetworkOptions {
   // The cluster CA, and this server's certificate and key.
   http::TlsClientOptions tls;
   // A peer's client certificate must carry this organization.
-  std::string organization = "skiff:servers";
+  std::string organization{kPeerOrganization};
   std::size_t max_queue_bytes = 64U << 20U;    // per peer; send() returns false when full
   std::size_t max_post_bytes = 1U << 20U;      // larger frames are split
   std::size_t max_frame_bytes = 16U << 20U;    // larger ones are refused at both ends

@@ -125,6 +125,9 @@ struct EntriesOptions {
 // Opens checksummed segment files and locks the directory. Each batch costs one write and one
 // fdatasync.
 Result<std::unique_ptr<Entries>> open_raft_entries(Env env, EntriesOptions options);
+// Loads the data keys in a stopped server's entries into `encryptor`. Call it before reading the
+// inner log, which may have them only under a former root key. Blocks.
+Result<void> read_data_keys(const std::string& directory, const store::Encryptor* encryptor);
 // Returns, in order, the records in a stopped server's entries that its inner log lacks, which ends
 // at `revision`. Like Start::reset, it includes entries that are not known to be committed, because
 // the stored commit index lags behind acknowledged writes. Fails if records are missing. Blocks.

@@ -9,24 +9,27 @@
 //   DELETE servers/NAME        removes a server
 //   GET    upgrade             the cluster version, and which versions each member supports
 //   POST   upgrade/finalize    raises the cluster version if all members support a newer one
-//   GET    encryption          key IDs and the progress of key rotation
-//   POST   encryption/keys     {"key": TEXT, "encrypt": BOOL}
-//   POST   encryption/reload   reloads the keys from their file or command
+//   GET    encryption          key IDs and the state of key rotation; ?local=true: only the source
+//                              of this server's root keys
+//   POST   encryption/rotate   requests a new data key; encryption/rotate-root: a new root key
+//   POST   encryption/reload   reloads the root keys from their file or command
+//   GET    next-root-key       {"key": TEXT}; requires a server's client certificate
 //
-// All but the first three are authorized by the API server, as non-resource URLs.
+// All but the first three and the last are authorized by the API server, as non-resource URLs.
 #pragma once
 
 #include "skiff/http/client.hpp"
-#include "skiff/membership/encryption.hpp"
+#include "skiff/membership/key_rotation.hpp"
 #include "skiff/membership/membership.hpp"
 
 namespace skiff::server {
 
 class ClusterApi final : public http::Handler {
  public:
-  // Path prefixes for clients without API credentials; the handlers verify the request body.
+  // Path prefixes for clients without API credentials; the handlers verify the request.
   static constexpr std::string_view kBootstrapPaths[] = {"/skiff/v1/ca", "/skiff/v1/join",
-                                                         "/skiff/v1/node-certificate"};
+                                                         "/skiff/v1/node-certificate",
+                                                         membership::KeyRotation::kNextRootKeyPath};
   // Path prefixes that must only be reachable through ApiServer::mount().
   static constexpr std::string_view kAuthorizedPaths[] = {
       "/skiff/v1/status", "/skiff/v1/servers/", "/skiff/v1/upgrade", "/skiff/v1/encryption"};
@@ -41,6 +44,8 @@ class ClusterApi final : public http::Handler {
   void extend_status(std::function<void(api::Value& status)> extend) {
     extend_status_ = std::move(extend);
   }
+  // The caller starts it.
+  membership::KeyRotation& key_rotation() noexcept { return key_rotation_; }
 
  private:
   using Response = Result<api::Value>;
@@ -52,7 +57,7 @@ class ClusterApi final : public http::Handler {
   Task<Response> status(bool local);
   Task<Response> servers(bool local);
   Task<void> measure_readiness(api::Value* report);
-  Task<Response> add_encryption_key(const http::Request* request);
+  Task<Response> encryption(const http::Request* request);
 
   Env env_;
   const process::ServerOptions& options_;
@@ -60,6 +65,7 @@ class ClusterApi final : public http::Handler {
   registry::Registry& registry_;
   membership::Encryption& encryption_;
   membership::ClusterMembership& membership_;
+  membership::KeyRotation key_rotation_;
   std::function<void(api::Value&)> extend_status_;
 };
 

@@ -5,6 +5,7 @@
 
 #include "skiff/api/editors/core.hpp"
 #include "skiff/registry/stored_items.hpp"
+#include "skiff/store/data_keys.hpp"
 
 namespace skiff::backup {
 namespace {
@@ -23,11 +24,32 @@ Task<Result<void>> fill(store::Log* log, std::vector<Record> records, store::Rev
   co_return co_await log->sync();
 }
 
+// A new database has no history that needs the old data keys, and may have another root key.
+Result<void> renew_data_keys(std::vector<Record>& records, const store::Encryptor* encryptor,
+                             store::Revision at) {
+  std::string previous;
+  const auto found = std::ranges::find_if(
+      records, [](const Record& record) { return record.item->key == store::kDataKeysKey; });
+  if (found != records.end()) {
+    previous = found->item->value;
+    records.erase(found);
+  }
+  const auto* source = store::DataKeyEncryptor::from(encryptor);
+  if (source == nullptr) return {};
+  auto item = std::make_shared<store::Item>();
+  item->key = store::kDataKeysKey;
+  item->created = item->modified = at;
+  SKIFF_TRY(item->value, source->create_keys(previous));
+  records.emplace(records.begin())->item = std::move(item);
+  return {};
+}
+
 }  // namespace
 
 Task<Result<void>> build_database(Env env, store::SqliteOptions options,
                                   std::vector<Record> records, store::Revision min_revision) {
   for (const Record& r : records) min_revision = std::max(min_revision, r.item->modified);
+  SKIFF_CO_CHECK(renew_data_keys(records, options.encryptor.get(), min_revision + 1));
   SKIFF_CO_TRY(auto log, store::open_sqlite_log(env, std::move(options)));
   const Result<void> filled = co_await fill(log.get(), std::move(records), min_revision + 1);
   const Result<void> closed = co_await log->close();
@@ -101,7 +123,8 @@ void remove_published_keys(ClusterState& state) {
            map.key().to_string() != "kube-system/extension-apiserver-authentication";
   });
   std::erase_if(state.records, [](const Record& record) {
-    return record.item->key.starts_with("/skiff/node-names/");
+    return record.item->key.starts_with("/skiff/node-names/") ||
+           record.item->key == store::kDataKeysKey;
   });
 }
 

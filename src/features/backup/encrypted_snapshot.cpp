@@ -2,6 +2,8 @@
 
 #include <archive.h>
 #include <archive_entry.h>
+#include <fmt/format.h>
+#include <sys/mman.h>
 
 #include <algorithm>
 #include <filesystem>
@@ -10,6 +12,8 @@
 
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/base/unique_fd.hpp"
+#include "skiff/membership/encryption.hpp"
 #include "skiff/pki/age.hpp"
 #include "skiff/pki/certificate.hpp"
 
@@ -202,6 +206,10 @@ class Reader {
   Reader(const Reader&) = delete;
   Reader& operator=(const Reader&) = delete;
 
+  // Without a directory, run() writes the state to `fd`.
+  void copy_state_to(int fd) noexcept { state_fd_ = fd; }
+  const std::string& root_keys() const noexcept { return root_keys_; }
+
   Result<EncryptedSnapshot> run() {
     SKIFF_CHECK(source_.check_open());
     archive_read_support_format_tar(archive_);
@@ -247,6 +255,7 @@ class Reader {
       return read_error();
     }
     if (name == kMetadataEntry) return read_metadata(text);
+    if (name.substr(kKeysPrefix.size()) == kEncryptionKeys) root_keys_ = text;
     return directory_.empty() ? Result<void>()
                               : files::write_private(directory_ + "/" + name, text);
   }
@@ -266,7 +275,9 @@ class Reader {
   Result<void> extract_snapshot() {
     has_snapshot_ = true;
     if (directory_.empty()) {
-      return archive_read_data_skip(archive_) == ARCHIVE_OK ? Result<void>() : read_error();
+      const int code = state_fd_ < 0 ? archive_read_data_skip(archive_)
+                                     : archive_read_data_into_fd(archive_, state_fd_);
+      return code == ARCHIVE_OK ? Result<void>() : read_error();
     }
     files::AtomicFile file(directory_ + "/" + kSnapshotEntry);
     SKIFF_CHECK(file.open());
@@ -286,9 +297,33 @@ class Reader {
   archive* archive_;
   EncryptedSnapshot out_;
   bool has_snapshot_ = false;
+  int state_fd_ = -1;
+  std::string root_keys_;
 };
 
+Result<SnapshotInfo> verify_with_keys(const std::string& path, const std::string& root_keys) {
+  SKIFF_TRY(const auto keys, pki::EncryptionKeys::parse(root_keys));
+  return verify_snapshot(path, membership::Encryption::decryptor(keys, "the snapshot's key file"));
+}
+
 }  // namespace
+
+Result<SnapshotInfo> verify_snapshot(const std::string& path, store::EncryptorPtr encryptor) {
+  return store::load_snapshot(path, {"", std::move(encryptor)}, [](const store::Record&) {});
+}
+
+Result<SnapshotInfo> verify_encrypted(const std::string& path, const std::string& passphrase,
+                                      store::EncryptorPtr encryptor) {
+  const UniqueFd memory(::memfd_create("snapshot", MFD_CLOEXEC));
+  if (memory.get() < 0) return errno_error(errno, "failed to create a file in memory");
+  Reader reader(path, passphrase, "");
+  reader.copy_state_to(memory.get());
+  SKIFF_TRY(const EncryptedSnapshot opened, reader.run());
+  const std::string state = fmt::format("/proc/self/fd/{}", memory.get());
+  SKIFF_CHECK(reader.root_keys().empty() ? verify_snapshot(state, std::move(encryptor))
+                                         : verify_with_keys(state, reader.root_keys()));
+  return opened.info;
+}
 
 bool is_encrypted(const std::string& path) {
   std::ifstream in(path, std::ios::binary);
@@ -300,7 +335,9 @@ bool is_encrypted(const std::string& path) {
 Result<void> encrypt_snapshot(Random& random, const std::string& passphrase,
                               const ClusterKeys& keys, const std::string& snapshot,
                               const std::string& path) {
-  SKIFF_TRY(const SnapshotInfo info, store::check_snapshot(snapshot));
+  SKIFF_TRY(const SnapshotInfo info, keys.encryption.empty()
+                                         ? store::check_snapshot(snapshot)
+                                         : verify_with_keys(snapshot, keys.encryption));
   Value metadata = Value::object({{"format", kFormat}, {"cluster", info.cluster}});
   metadata.set("revision", info.revision);
   metadata.set("time", format_time(info.time));

@@ -11,13 +11,14 @@
 
 #include "skiff/api/value.hpp"
 #include "skiff/base/random.hpp"
+#include "skiff/store/data_keys.hpp"
 #include "skiff/store/snapshot.hpp"
 
 namespace skiff::backup {
 
 struct ClusterKeys {
   std::string directory;  // DATA_DIR/pki
-  // The encryption-at-rest keys, as in pki/encryption.keys; "" if they are deliberately kept
+  // The root keys, as in pki/encryption.keys; "" if they are deliberately kept
   // elsewhere.
   std::string encryption;
   api::Value settings;  // cluster CIDR flags needed after a restore; may be null
@@ -26,6 +27,12 @@ struct ClusterKeys {
 // Returns true if the file is readable and looks like an encrypted snapshot. All functions here
 // block.
 bool is_encrypted(const std::string& path);
+
+// Verifies a snapshot without a passphrase, and decrypts every value. `encryptor` may be null.
+Result<store::SnapshotInfo> verify_snapshot(const std::string& path, store::EncryptorPtr encryptor);
+// The same for an encrypted snapshot, in memory. Uses `encryptor` if it includes no root keys.
+Result<store::SnapshotInfo> verify_encrypted(const std::string& path, const std::string& passphrase,
+                                             store::EncryptorPtr encryptor);
 
 // Encrypts `snapshot` together with `keys` into `path`, which appears only after it was read back
 // and verified.

@@ -49,13 +49,6 @@ Result<process::ServerOptions> options_of(const RestoreRequest& r, const std::st
   return process::parse_server_options(flags);
 }
 
-// Checks whether keys exist, because loading missing keys would generate new ones.
-bool has_encryption_keys(const RestoreRequest& r, const std::string& pki) {
-  std::error_code ec;
-  return !r.encryption_keys.empty() || !r.encryption_keys_command.empty() ||
-         fs::exists(pki + "/encryption.keys", ec);
-}
-
 // Returns the existing database's last revision, or kUnknownRevision if that is unknown. Fails if a
 // server is using the database.
 Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
@@ -66,10 +59,8 @@ Task<Result<Revision>> last_revision(Env env, RestoreRequest r) {
   SKIFF_CO_TRY(const process::ServerOptions options, options_of(r, r.data_dir));
   store::SqliteOptions sqlite;
   sqlite.path = path;
-  if (has_encryption_keys(r, r.data_dir + "/pki")) {
-    const auto encryption = membership::Encryption::open(env, options);
-    if (encryption) sqlite.encryptor = (*encryption)->encryptor();
-  }
+  const auto encryption = membership::Encryption::open(env, options);
+  if (encryption) sqlite.encryptor = (*encryption)->encryptor();
   auto log = store::open_sqlite_log(env, std::move(sqlite));
   if (!log) {
     if (log.error().code == Code::conflict || log.error().code == Code::unavailable) {
@@ -199,31 +190,33 @@ struct Encryptors {
 
 Result<Encryptors> find_encryptors(Env env, const RestoreRequest& r,
                                    const VerifiedSnapshot& verified, const std::string& stage) {
-  Encryptors out;
-  const bool external_keys = !r.encryption_keys.empty() || !r.encryption_keys_command.empty();
-  const std::string pki = verified.pki.empty() ? r.data_dir + "/pki" : verified.pki;
-  if (!has_encryption_keys(r, pki)) {
-    // The server encrypts the configured resources on its first start.
-    if (verified.pki.empty()) return out;
+  using membership::Encryption;
+  SKIFF_TRY(process::ServerOptions options, options_of(r, r.data_dir));
+  const auto local = Encryption::open(env, options);
+  const bool own_keys = !r.encryption_keys.empty() || !r.encryption_keys_command.empty();
+  // A damaged file of generated keys is replaced by the one in the snapshot.
+  if (!local && (own_keys || verified.pki.empty())) return local.error();
+  if (verified.pki.empty()) return Encryptors{(*local)->encryptor(), (*local)->encryptor()};
+  SKIFF_TRY(options, options_of(RestoreRequest(), stage));
+  SKIFF_TRY(const auto staged, Encryption::open(env, options));
+  const pki::EncryptionKeys bundled = staged->root_keys();
+  const pki::EncryptionKeys present = local ? (*local)->root_keys() : pki::EncryptionKeys();
+  const auto decryptor =
+      Encryption::decryptor(present.with(bundled), "the snapshot and on this machine");
+  if (own_keys) {
+    std::error_code ec;
+    fs::remove(staged->origin(), ec);  // the keys are now stored elsewhere
+    return Encryptors{decryptor, (*local)->encryptor()};
+  }
+  if (bundled.size() == 0) {
     return bad_request(
         "the snapshot does not include the encryption keys; set --encryption-keys-command as on "
         "the original server");
   }
-  const std::string bundled_keys = verified.pki + "/encryption.keys";
-  std::error_code ec;
-  if (!verified.pki.empty() && fs::exists(bundled_keys, ec)) {
-    SKIFF_TRY(const std::string text, files::read(bundled_keys));
-    SKIFF_TRY(pki::EncryptionKeys keys, pki::EncryptionKeys::parse(text));
-    out.for_snapshot =
-        std::make_shared<membership::KeyEncryptor>(*env.random, std::vector<std::string>(), keys);
-    if (external_keys) fs::remove(bundled_keys, ec);  // the keys are now stored elsewhere
-  }
-  SKIFF_TRY(const process::ServerOptions options,
-            options_of(r, verified.pki.empty() ? r.data_dir : stage));
-  SKIFF_TRY(const auto encryption, membership::Encryption::open(env, options));
-  out.for_database = encryption->encryptor();
-  if (!out.for_snapshot) out.for_snapshot = out.for_database;
-  return out;
+  // Later snapshots need this machine's later root keys, and a replaced key must not return.
+  const bool is_newer = present.contains(bundled.ids().front());
+  SKIFF_CHECK(staged->add_root_keys(is_newer ? present : present.with(bundled)));
+  return Encryptors{decryptor, staged->encryptor()};
 }
 
 // Returns the cluster's non-default network flags.
@@ -251,8 +244,6 @@ Result<std::string> install_files(const VerifiedSnapshot& verified, const Restor
     }
     SKIFF_CHECK(files::rename_durably(verified.pki, pki));
   }
-  // Without this file, the server rechecks encryption at rest on its next start.
-  fs::remove(pki + "/encryption.json", ec);
   // Auxiliary files of a lost database must not be applied to the restored one.
   const bool had_database = fs::exists(database, ec);
   SKIFF_TRY(const std::string old, move_to_backup(database, now));
@@ -298,11 +289,6 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   store::SnapshotOptions load_options;
   load_options.encryptor = encryptors.for_snapshot;
   Result<ClusterState> loaded = read_snapshot(verified.snapshot, load_options);
-  if (!loaded && !encryptors.for_snapshot) {
-    co_return bad_request(
-        loaded.error().message + ". The keys are in the original server's pki directory; copy " +
-        "it into " + r.data_dir + ", or restore an encrypted snapshot, which includes them");
-  }
   if (!loaded) co_return loaded.error();
   const std::string staged_database = stage.path() + "/state.db";
   store::SqliteOptions sqlite;

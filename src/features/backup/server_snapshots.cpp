@@ -16,6 +16,7 @@ Result<SnapshotSchedulerOptions> snapshot_scheduler_options(
   SnapshotSchedulerOptions o;
   o.directory = settings.directory_for(options.data_dir);
   o.created = options.data_dir + "/created-snapshots";
+  o.encryptor = encryption.encryptor();
   o.every = settings.interval;
   o.keep = static_cast<std::size_t>(settings.retention);
   const std::string& file = settings.targets.passphrase_file;

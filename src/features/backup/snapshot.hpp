@@ -9,6 +9,7 @@
 #include "skiff/backup/cluster_state.hpp"
 #include "skiff/base/isolated_calls.hpp"
 #include "skiff/base/mutex.hpp"
+#include "skiff/store/data_keys.hpp"
 #include "skiff/store/snapshot.hpp"
 #include "skiff/store/store.hpp"
 #include "snapshot_names.hpp"
@@ -23,7 +24,8 @@ struct SnapshotSchedulerOptions {
   // Encrypts a snapshot and verifies the result (encrypted_snapshot.hpp). Blocks. If unset,
   // snapshots are not encrypted.
   std::function<Result<void>(const std::string& snapshot, const std::string& encrypted)> encrypt;
-  std::string owner;  // SnapshotName::owner of encrypted snapshots
+  std::string owner;              // SnapshotName::owner of encrypted snapshots
+  store::EncryptorPtr encryptor;  // verifies snapshots; may be null
 };
 
 // Takes a server's snapshots, one at a time, into files named by their time (snapshot_names.hpp).
@@ -68,9 +70,10 @@ class SnapshotScheduler {
 
 // Files in `directory` with the name of a scheduled snapshot, of any server, oldest first. Blocks.
 std::vector<std::string> list_snapshots(const std::string& directory);
-// Returns a `skiff snapshot ls` row for every *.snapshot and *.snapshot.age, verifying each.
+// Returns a `skiff snapshot ls` row for every *.snapshot and *.snapshot.age, decrypting each.
 // Without the passphrase, encrypted ones are described from their names only. Blocks.
-Result<api::Value> describe_snapshots(const std::string& directory, const std::string& passphrase);
+Result<api::Value> describe_snapshots(const std::string& directory, const std::string& passphrase,
+                                      const store::EncryptorPtr& encryptor);
 
 // Renames a database with its companion files, or a directory, to NAME.replaced-TIME and returns
 // that name. Blocks.

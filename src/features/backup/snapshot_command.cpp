@@ -105,8 +105,6 @@ Result<process::ServerOptions> options_of(const SnapshotArguments& arguments) {
 // After a crash, a Raft member's latest writes are only in its log.
 Result<void> apply_raft_log(ClusterState& state, const std::string& data_dir,
                             const store::Encryptor* encryptor) {
-  std::error_code ec;
-  if (!fs::exists(data_dir + "/server.json", ec) || !fs::exists(data_dir + "/raft", ec)) return {};
   SKIFF_TRY(const auto records,
             raft::read_unapplied_records(data_dir + "/raft", state.revision, encryptor));
   std::map<std::string, store::Record> latest;
@@ -126,13 +124,19 @@ Result<void> apply_raft_log(ClusterState& state, const std::string& data_dir,
 Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments arguments) {
   SKIFF_CO_TRY(const process::ServerOptions options, options_of(arguments));
   SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, options));
+  const store::EncryptorPtr encryptor = encryption->encryptor();
+  const std::string entries = arguments.data_dir + "/raft";
+  std::error_code ec;
+  const bool uses_raft =
+      fs::exists(arguments.data_dir + "/server.json", ec) && fs::exists(entries, ec);
+  if (uses_raft) SKIFF_CO_CHECK(raft::read_data_keys(entries, encryptor.get()));
   store::SqliteOptions sqlite;
   sqlite.path = arguments.data_dir + "/state.db";
-  sqlite.encryptor = encryption->encryptor();
+  sqlite.encryptor = encryptor;
   SKIFF_CO_TRY(ClusterState state, co_await read_database(env, std::move(sqlite)));
-  SKIFF_CO_CHECK(apply_raft_log(state, arguments.data_dir, encryption->encryptor().get()));
+  if (uses_raft) SKIFF_CO_CHECK(apply_raft_log(state, arguments.data_dir, encryptor.get()));
   store::SnapshotOptions save_options;
-  save_options.encryptor = encryption->encryptor();
+  save_options.encryptor = encryptor;
   if (const auto cluster = cluster_of(arguments.data_dir)) save_options.cluster = *cluster;
   co_return write_snapshot(state, arguments.path, save_options, env.clock->wall());
 }
@@ -156,7 +160,7 @@ Task<Result<ClusterKeys>> find_keys(Env env, SnapshotArguments arguments) {
   out.directory = arguments.data_dir + "/pki";
   const auto client = co_await cli::make_client(env, arguments.cluster);
   Result<Value> encryption = Error{Code::unavailable, ""};
-  if (client) encryption = co_await cli::get_json(client->get(), "/skiff/v1/encryption");
+  if (client) encryption = co_await cli::get_json(client->get(), "/skiff/v1/encryption?local=true");
   if (!encryption && encryption.error().code == Code::unavailable) {
     SKIFF_CO_TRY(const process::ServerOptions options, options_of(arguments));
     SKIFF_CO_TRY(const auto opened, membership::Encryption::open(env, options));
@@ -309,6 +313,20 @@ void print_failure(const char* what, const Value& report) {
   if (failure) std::printf("%s: %s\n", what, failure->as_string().c_str());
 }
 
+// Returns the root keys that a restore with the same flags would have.
+Result<store::EncryptorPtr> find_decryptor(Env env, SnapshotArguments arguments) {
+  const auto target = arguments.cluster.select_data_dir();
+  arguments.data_dir = target ? target->data_dir : ".";
+  SKIFF_TRY(const process::ServerOptions options, options_of(arguments));
+  const auto encryption = membership::Encryption::open(env, options);
+  const bool own_keys =
+      !arguments.encryption_keys.empty() || !arguments.encryption_keys_command.empty();
+  if (own_keys && !encryption) return encryption.error();
+  if (encryption && (own_keys || target)) return (*encryption)->encryptor();
+  // Encrypted snapshots include their keys, so the listing is still of use.
+  return membership::Encryption::decryptor({}, "the files that this user can read");
+}
+
 Task<Result<void>> ls(Env env, SnapshotArguments arguments) {
   if (s3::ObjectUrl::has_scheme(arguments.path))
     co_return co_await list_bucket(env, std::move(arguments));
@@ -317,7 +335,8 @@ Task<Result<void>> ls(Env env, SnapshotArguments arguments) {
     if (!arguments.passphrase_file.empty()) {
       SKIFF_CO_TRY(passphrase, read_passphrase(arguments.passphrase_file, false));
     }
-    SKIFF_CO_TRY(const Value items, describe_snapshots(arguments.path, passphrase));
+    SKIFF_CO_TRY(const auto decryptor, find_decryptor(env, arguments));
+    SKIFF_CO_TRY(const Value items, describe_snapshots(arguments.path, passphrase, decryptor));
     print_list(items, arguments.output);
     co_return Result<void>();
   }

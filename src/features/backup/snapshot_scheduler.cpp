@@ -69,7 +69,8 @@ void describe(Value& row, const SnapshotInfo& info) {
   row.set("cluster", info.cluster);
 }
 
-Value describe_file(const fs::path& path, const std::string& passphrase) {
+Value describe_file(const fs::path& path, const std::string& passphrase,
+                    const store::EncryptorPtr& encryptor) {
   const std::string name = path.filename();
   const bool encrypted = name.ends_with(kEncryptedSuffix);
   Value row = Value::object({{"file", name}, {"encrypted", encrypted}});
@@ -81,13 +82,8 @@ Value describe_file(const fs::path& path, const std::string& passphrase) {
     if (parsed) row.set("time", format_time(parsed->time));
     return row;
   }
-  Result<SnapshotInfo> info;
-  if (encrypted) {
-    const auto opened = check_encrypted(path, passphrase);
-    info = opened ? Result<SnapshotInfo>(opened->info) : opened.error();
-  } else {
-    info = store::check_snapshot(path);
-  }
+  const Result<SnapshotInfo> info =
+      encrypted ? verify_encrypted(path, passphrase, encryptor) : verify_snapshot(path, encryptor);
   row.set("whole", info.has_value());
   if (info) {
     describe(row, *info);
@@ -110,7 +106,8 @@ std::vector<std::string> list_snapshots(const std::string& directory) {
   return out;
 }
 
-Result<Value> describe_snapshots(const std::string& directory, const std::string& passphrase) {
+Result<Value> describe_snapshots(const std::string& directory, const std::string& passphrase,
+                                 const store::EncryptorPtr& encryptor) {
   std::error_code ec;
   std::vector<std::string> names;
   for (const auto& entry : fs::directory_iterator(directory, ec)) {
@@ -122,7 +119,7 @@ Result<Value> describe_snapshots(const std::string& directory, const std::string
   std::sort(names.begin(), names.end());
   Value list = Value::array();
   for (const std::string& name : names) {
-    list.push_back(describe_file(fs::path(directory) / name, passphrase));
+    list.push_back(describe_file(fs::path(directory) / name, passphrase, encryptor));
   }
   return list;
 }
@@ -156,20 +153,19 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take_snapshot(std::string path, bo
   // A download must be possible while the data directory, which holds the list, is full.
   if (!prepared && kept) co_return prepared.error();
   SKIFF_CO_TRY(SnapshotInfo info, co_await save_(plain));
-  if (!kept) co_return info;
-  std::function<Result<void>()> finish = [options = options_, plain, path,
+  std::function<Result<void>()> finish = [options = options_, plain, path, kept,
                                           encrypted]() -> Result<void> {
+    const Result<SnapshotInfo> verified = verify_snapshot(plain, options.encryptor);
+    Result<void> done;
+    if (!verified) done = verified.error();
+    if (done && encrypted) done = options.encrypt(plain, path);
     std::error_code ec;
-    if (encrypted) {
-      const Result<void> done = options.encrypt(plain, path);
-      fs::remove(plain, ec);
-      if (!done) return done.error();
-    } else {
-      SKIFF_CHECK(store::check_snapshot(path));
-    }
+    if (!done || encrypted) fs::remove(plain, ec);
+    if (!done || !kept) return done;
     return prune_snapshots(options, fs::path(path).filename());
   };
   SKIFF_CO_CHECK(co_await env_.blocking->run(finish));
+  if (!kept) co_return info;
   info.path = path;
   last_revision_ = info.revision;
   last_time_ = info.time;
@@ -215,10 +211,11 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take_exclusively(bool temporary) {
 
 Task<Result<Value>> SnapshotScheduler::report() {
   const std::string directory = options_.directory;
-  std::function<Result<Value>()> list_files = [directory]() -> Result<Value> {
+  std::function<Result<Value>()> list_files = [directory,
+                                               encryptor = options_.encryptor]() -> Result<Value> {
     std::error_code ec;
     if (!fs::exists(directory, ec)) return Value::array();
-    return describe_snapshots(directory, "");
+    return describe_snapshots(directory, "", encryptor);
   };
   auto listing = listings_.run(directory, kListingTimeout, std::move(list_files));
   SKIFF_CO_TRY(Value items, co_await std::move(listing));

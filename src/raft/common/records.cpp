@@ -5,6 +5,7 @@
 
 #include "skiff/http/message.hpp"
 #include "skiff/store/checksum.hpp"
+#include "skiff/store/data_keys.hpp"
 #include "skiff/store/format.hpp"
 
 namespace skiff::raft {
@@ -127,10 +128,23 @@ Result<std::vector<Record>> decode_records(std::string_view bytes,
   for (std::size_t i = 0; i < n; ++i) {
     SKIFF_TRY(auto record, get_record(in, encryptor));
     if (record.item->modified <= 0) return damaged("a record");
+    SKIFF_CHECK(store::load_data_keys(encryptor, *record.item));
     out.push_back(std::move(record));
   }
   if (!in.done()) return damaged("an entry of the log");
   return out;
+}
+
+void preload_data_keys(std::span<const Entry> entries, const store::Encryptor* encryptor) {
+  const store::KeepEncrypted keep;
+  for (const Entry& entry : entries) {
+    if (entry.kind != Entry::Kind::records) continue;
+    if (entry.data->find(store::kDataKeysKey) == std::string::npos) continue;
+    const auto records = decode_records(*entry.data, &keep);
+    if (!records) continue;
+    // Errors are reported when the entry is decoded, unless a later version has its keys.
+    for (const Record& record : *records) (void)store::load_data_keys(encryptor, *record.item);
+  }
 }
 
 void put_ops(std::string& out, const std::vector<store::Op>& ops) {

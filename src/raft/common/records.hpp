@@ -18,6 +18,9 @@ std::string encode_records(std::span<const store::Record> records,
 // `Encryptor`'s error if a value cannot be decrypted.
 Result<std::vector<store::Record>> decode_records(std::string_view bytes,
                                                   const store::Encryptor* encryptor);
+// Loads the data keys in `entries`, committed or not. The database and the earlier entries may have
+// them only under a root key that has since been replaced.
+void preload_data_keys(std::span<const Entry> entries, const store::Encryptor* encryptor);
 
 // Not encrypted here: the leader writes the revision into the values, and TLS protects them in
 // transit.

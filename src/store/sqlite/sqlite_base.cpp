@@ -4,6 +4,7 @@
 #include <cstring>
 
 #include "record_codec.hpp"
+#include "skiff/store/data_keys.hpp"
 #include "skiff/store/format.hpp"
 
 namespace skiff::store {
@@ -152,7 +153,7 @@ Result<Record> Connection::decode(const RawRecord& raw) {
     auto plaintext = options_->encryptor->decrypt(item->key, item->value);
     if (!plaintext) {
       Error error = annotate(plaintext.error(), "failed to decrypt " + item->key + " in " + path());
-      error.reason = kDamagedDatabase;  // it may be another cluster's
+      if (error.reason != kUnreadableKeys) error.reason = kDamagedDatabase;
       return error;
     }
     item->value = std::move(*plaintext);

@@ -16,9 +16,24 @@ constexpr std::size_t kFlushBatch = 500;
 
 }  // namespace
 
+Result<void> SqliteFile::load_keys() {
+  if (DataKeyEncryptor::from(encryptor_.get()) == nullptr) return {};
+  Statement newest;
+  int code = newest.prepare(
+      db_, "SELECT " SKIFF_RECORD_COLUMNS " FROM records WHERE key=?1 ORDER BY revision DESC");
+  if (code == SQLITE_OK) code = newest.bind_text(1, kDataKeysKey).step();
+  if (code == SQLITE_DONE) return {};
+  if (code != SQLITE_ROW) return error(code, "read");
+  SKIFF_TRY(const Record record, decode(raw_record(newest)));
+  const Result<void> used = use_data_keys(encryptor_, *record.item);
+  if (!used) return annotate(used.error(), "failed to decrypt " + path());
+  return {};
+}
+
 Result<void> SqliteFile::transaction(const std::function<int()>& body) {
   vfs_->disk().buffer_until_sync = synchronous_;
   const DigestState before = digest_;
+  const EncryptorPtr encryptor_before = encryptor_;
   int code = begin_.run();
   if (code == SQLITE_OK) code = body();
   if (code == SQLITE_OK) code = write_digest();
@@ -26,6 +41,7 @@ Result<void> SqliteFile::transaction(const std::function<int()>& body) {
   vfs_->disk().buffer_until_sync = false;
   if (code == SQLITE_OK) return {};
   digest_ = before;
+  encryptor_ = encryptor_before;
   Error failure = error(code, "write");
   if (sqlite3_get_autocommit(db_) == 0) exec("ROLLBACK");
   return failure;
@@ -97,8 +113,9 @@ int SqliteFile::insert(const Record& record, Revision previous) {
   row.key = item.key;
   row.attributes = attributes;
   row.value = item.value;
-  if (options_->encryptor != nullptr && options_->encryptor->covers(item.key)) {
-    encrypted = options_->encryptor->encrypt(item.key, item.value);
+  if (!use_data_keys(encryptor_, item)) return SQLITE_AUTH;  // the caller has unwrapped them before
+  if (encryptor_ != nullptr && encryptor_->covers(item.key)) {
+    encrypted = encryptor_->encrypt(item.key, item.value);
     row.value = encrypted;
     row.flags |= kEncrypted;
   }

@@ -10,6 +10,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "skiff/store/data_keys.hpp"
 #include "sqlite/sqlite_base.hpp"
 #include "sqlite/sqlite_reader.hpp"
 #include "sqlite/write_meter.hpp"
@@ -49,13 +50,16 @@ class SqliteFile final : private Connection {
   // A connection for another thread; destroyed before this is closed.
   Result<std::unique_ptr<SqliteReader>> reader();
 
+  // Reads the record of the data keys. Call it before other records are read or appended.
+  Result<void> load_keys();
+
   // One transaction, durable on return. With `flush`, volatile records that have waited long enough
   // begin to be written too.
   Result<void> append(const std::vector<Record>& records, bool flush);
   // Writes buffered records and syncs.
   Result<void> sync();
 
-  // Replaces all contents with `state`; durable on return.
+  // Replaces all contents with `state`, in which the data keys come first; durable on return.
   Result<void> replace(const Log::Recovered& at, const std::vector<Record>& state);
 
   // history() and state() need not read before `target` any more.
@@ -175,8 +179,9 @@ class SqliteFile final : private Connection {
   std::function<void(Revision)> before_compaction_;  // may be empty
   Log::Recovered recovered_;
   DigestState digest_;
-  Revision last_revision_ = 0;  // newest revision seen
-  Metadata metadata_;           // as it is on disk
+  EncryptorPtr encryptor_ = options_->encryptor;  // with the newest data keys in this file
+  Revision last_revision_ = 0;                    // newest revision seen
+  Metadata metadata_;                             // as it is on disk
   Revision compaction_target_ = 0;
   Revision pinned_revision_ = 0;  // 0: none
   bool synchronous_ = true;       // a commit waits for the disk

@@ -65,6 +65,8 @@ class SqliteLog final : public Log {
   }
 
   Task<Result<Recovered>> replay(std::function<void(Record)> each) override {
+    auto load_keys = [this] { return file_->load_keys(); };
+    SKIFF_CO_CHECK(co_await writer_thread_.run(std::move(load_keys)));
     // The next batch is read and verified while the store loads this one.
     using Batch = Result<std::vector<Record>>;
     Channel<Batch> batches(env_.executor, 2);

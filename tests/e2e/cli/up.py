@@ -148,7 +148,7 @@ def reports_can_be_json():
         ("snapshot ls", "items", 0),
         ("snapshot ls .", "items", 0),
         ("user ls", "items", 1),
-        ("encryption status", "items", 1),
+        ("encryption status", "rootKeys", 1),
         ("image ls", "items", 1),
         ("status", "servers", 1),
     ):

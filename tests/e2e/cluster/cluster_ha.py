@@ -321,26 +321,6 @@ def a_leader_that_leaves_hands_over():
     nothing_lost()
 
 
-def keys_are_rotated_everywhere():
-    testbed.command("encryption", "rotate")
-    wait_for("everything rewritten", lambda: "re-encrypting" not in testbed.command("encryption", "status").stdout)
-    firsts = {json.loads(s.get("/skiff/v1/encryption")[1])["encrypting"] for s in (a, b, c)}
-    check(len(firsts) == 1, f"different keys: {firsts}")
-    check(
-        "swordfish" in b.kubectl("get", "secret", "before", "-o", "go-template={{.data.password|base64decode}}").stdout,
-        "the secret",
-    )
-    for s in (a, b, c):
-        s.stop()
-    for s in (a, b, c):
-        s.begin()
-    testbed.wait_for_voters()
-    check(
-        "swordfish" in c.kubectl("get", "secret", "before", "-o", "go-template={{.data.password|base64decode}}").stdout,
-        "the secret after a restart",
-    )
-
-
 def without_a_quorum():
     for s in (b, c):
         s.kill()
@@ -444,7 +424,6 @@ STEPS = [
     packets_are_lost,
     the_leader_is_paused_and_resumed,
     a_leader_that_leaves_hands_over,
-    keys_are_rotated_everywhere,
     without_a_quorum,
     cluster_reset_on_the_last_server,
     three_again_and_back_to_one,

@@ -125,7 +125,7 @@ def the_database_of_another_cluster_is_repaired():
     revision = int(json.loads(a.get(MAPS)[1])["metadata"]["resourceVersion"])
     b.stop()
     own = b.data.rename(testbed.directory / "b-own")
-    shutil.copytree(own / "pki", b.data / "pki", ignore=shutil.ignore_patterns("encryption.json"))
+    shutil.copytree(own / "pki", b.data / "pki")
     b.start()
     connection = b.connect(10)
     for i in range(revision):

@@ -313,7 +313,7 @@ def snapshots():
     broken = os.path.join(work, "broken.snapshot")
     data = open(SNAPSHOT, "rb").read()
     open(broken, "wb").write(data[: len(data) // 2])
-    lines = cluster.skiff_command("snapshot", "ls", work).stdout.splitlines()
+    lines = skiff("snapshot", "ls", work).stdout.splitlines()
     check(any("before-upgrade" in x and x.endswith("yes") for x in lines), str(lines))
     check(any("broken" in x and "no:" in x for x in lines), str(lines))
 

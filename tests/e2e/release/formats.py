@@ -106,7 +106,6 @@ def record():
 def check_cluster(server, directory, name):
     server.start(60)
     expected = json.loads((directory / f"{name}.json").read_text())
-    del expected[0]["metadata"]["resourceVersion"]  # a server may encrypt the Secret again
     found = objects(server)
     # A later release may add defaults.
     check(len(found) == len(expected) == 5 and all(map(includes, found, expected)), f"{found} instead of {expected}")

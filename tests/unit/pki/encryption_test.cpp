@@ -75,7 +75,7 @@ TEST_CASE("a new key encrypts, older keys decrypt, and a missing key is named") 
   CHECK(ok(both.decrypt("k", before)));
   const std::string after = both.encrypt(random, "k", "value");
   CHECK(encrypted_with(after) == both.ids()[0]);
-  const EncryptionKeys only_new = both.keep(1);
+  const EncryptionKeys only_new = both.select(both.ids()[0]).value();
   CHECK(only_new.ids() == std::vector<std::string>{both.ids()[0]});
   CHECK(ok(only_new.decrypt("k", after)));
   const auto lost = only_new.decrypt("k", before);
@@ -84,15 +84,13 @@ TEST_CASE("a new key encrypts, older keys decrypt, and a missing key is named") 
   CHECK(lost.error().message.find(old.ids()[0]) != std::string::npos);
 }
 
-TEST_CASE("keys are prepended or appended without duplicates") {
+TEST_CASE("keys are prepended without duplicates") {
   const EncryptionKeys a = keys(1);
   const EncryptionKeys b = keys(2);
   const std::string ia = a.ids()[0];
   const std::string ib = b.ids()[0];
-  CHECK(a.with(b, true).ids() == std::vector<std::string>{ib, ia});
-  CHECK(a.with(b, false).ids() == std::vector<std::string>{ia, ib});
-  CHECK(a.with(b, false).with(b, true).ids() == std::vector<std::string>{ib, ia});
-  CHECK(a.with(a, false).ids() == std::vector<std::string>{ia});
+  CHECK(a.with(b).ids() == std::vector<std::string>{ib, ia});
+  CHECK(a.with(b).with(a).ids() == std::vector<std::string>{ia, ib});
 }
 
 TEST_CASE("key file parsing") {

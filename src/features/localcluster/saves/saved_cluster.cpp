@@ -175,9 +175,8 @@ Result<CarriedOver> carry_over(const cli::LocalCluster& cluster, const std::stri
   if (!keeps_keys)
     std::fputs("warning: the cluster's keys are damaged; creating new ones\n", stderr);
   const auto kept = [&](const sys::TreeEntry& entry) {
-    // Without encryption.json, the server checks encryption at rest again.
-    const bool is_key = entry.path == "kubeconfig" || entry.path == "pki" ||
-                        (entry.path.starts_with("pki/") && entry.path != "pki/encryption.json");
+    const bool is_key =
+        entry.path == "kubeconfig" || entry.path == "pki" || entry.path.starts_with("pki/");
     return (is_key && keeps_keys) || outlives_reset(entry.path) ? sys::Transfer::share
                                                                 : sys::Transfer::skip;
   };

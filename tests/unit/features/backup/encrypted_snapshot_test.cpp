@@ -50,7 +50,7 @@ struct Fixture {
     write(dir.path + "/pki/half.new", "cut");
     info = test::finish(loop, save(loop.env, dir.path + "/plain")).value();
     keys.directory = dir.path + "/pki";
-    keys.encryption = "those in use";
+    keys.encryption = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
     keys.settings = api::Value::object({{"service-cidr", "10.99.0.0/16"}});
   }
   test::Directory dir;
@@ -77,7 +77,7 @@ TEST_CASE("an encrypted snapshot contains the state and the keys") {
   CHECK(opened->settings["service-cidr"].as_string() == "10.99.0.0/16");
   CHECK(read(out + "/state.snapshot") == read(b.info.path));
   CHECK(read(out + "/pki/ca.key") == "the authority's key");
-  CHECK(read(out + "/pki/encryption.keys") == "those in use");
+  CHECK(read(out + "/pki/encryption.keys") == b.keys.encryption);
   CHECK_FALSE(fs::exists(out + "/pki/half.new"));
 }
 
