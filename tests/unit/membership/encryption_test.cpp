@@ -312,7 +312,7 @@ TEST_CASE("encryption: a database does not use a key that it failed to store") {
   const auto open = [&] {
     log.reset();
     options.encryptor = a.encryption.encryptor();
-    log = std::move(store::open_sqlite_log(c.loop.env, options).value());
+    log = store::open_sqlite_log(c.loop.env, options).value();
     return finish(c.loop, log->replay([](const auto&) {}));
   };
   const auto append = [&](const std::vector<store::ItemPtr>& items) {
