@@ -59,6 +59,7 @@ constexpr std::string_view kDataEntries[] = {
     "servers",
     "snapshots",
     "state.db",
+    "state.db-forked",
     "state.db-journal",
     "state.db-mark",
     "state.db-shm",

@@ -4,6 +4,7 @@
 
 #include "skiff/base/log.hpp"
 #include "skiff/store/format.hpp"
+#include "skiff/store/history_fork.hpp"
 
 namespace skiff::raft {
 
@@ -80,31 +81,38 @@ RaftLogImpl::~RaftLogImpl() { options_.network->set_receiver({}); }
 
 // --- Start.
 
-Result<void> RaftLogImpl::make_reset(Entries::Loaded& loaded, Entries::Batch& batch) {
-  if (is_empty_state(loaded)) {
-    return Error{Code::invalid,
-                 "failed to reset the cluster: this server has no cluster state; start a new "
-                 "cluster instead"};
-  }
+// Makes this server the only member, and forks the history, because the others may have issued more
+// revisions. One write does both. Follows the replay of all entries; returns the fork's record.
+Task<Result<Record>> RaftLogImpl::reset_cluster() {
   Server self;
   self.id = options_.id;
   self.address = options_.address;
-  HardState state = loaded.state;
+  HardState state = disk_.state();
   state.term += 1;
   state.vote = 0;
   state.cluster = random_id(*env_.random);
   state.self = options_.id;
-  Entry entry;
-  entry.term = state.term;
-  entry.kind = Entry::Kind::servers;
-  entry.data = std::make_shared<const std::string>(encode_servers({self}));
+  const std::vector<Record> fork(1, store::make_fork_record(applied_revision_, env_.clock->wall()));
+  std::vector<Entry> added(2);
+  added[0].term = added[1].term = state.term;
+  added[0].data = std::make_shared<const std::string>(
+      encode_records(fork, options_.encryptor.get(), cluster_version_));
+  added[1].kind = Entry::Kind::servers;
+  added[1].data = std::make_shared<const std::string>(encode_servers(Servers(1, self)));
+  Entries::Batch batch;
   batch.state = state;
-  batch.first = loaded.first + loaded.entries.size();
-  batch.entries = {entry};
-  batch.committed = batch.first;
+  batch.first = applied_ + 1;
+  batch.entries = added;
+  batch.committed = applied_ + added.size();
+  SKIFF_CO_CHECK(co_await options_.entries->write(std::move(batch)));
+  disk_.loaded(state, disk_.snapshot());
+  for (Entry& entry : added) entries_.add(++applied_, std::move(entry));
+  inner_.add(fork);
+  digest_.apply(fork.front());
+  applied_revision_ = fork.front().item->modified;
   log::warn("raft", "cluster reset; this server is now the only member",
-            {{"cluster", state.cluster}, {"index", batch.first}});
-  return {};
+            {{"cluster", state.cluster}, {"revision", applied_revision_}});
+  co_return fork.front();
 }
 
 // Loads the on-disk state and prepares it for this start.
@@ -117,33 +125,31 @@ Task<Result<Entries::Loaded>> RaftLogImpl::prepare() {
                                         std::to_string(loaded.state.self) + ", this is server " +
                                         std::to_string(options_.id)};
   }
-  Entries::Batch batch;
-  // Without a usable database, neither a reset nor a new cluster may change the entries.
-  if (options_.inner_open_error && (options_.start == Start::reset || is_empty_state(loaded))) {
-    co_return *options_.inner_open_error;
-  }
+  if (!is_empty_state(loaded)) co_return loaded;
+  if (options_.inner_open_error) co_return *options_.inner_open_error;
+  if (options_.start == Start::join) co_return loaded;
   if (options_.start == Start::reset) {
-    SKIFF_CO_CHECK(make_reset(loaded, batch));
-  } else if (options_.start == Start::bootstrap && is_empty_state(loaded)) {
-    Server self;
-    self.id = options_.id;
-    self.address = options_.address;
-    HardState state;
-    state.term = 1;
-    state.cluster = random_id(*env_.random);
-    state.self = options_.id;
-    SnapshotMetadata metadata;
-    metadata.index = kFirstSnapshot;
-    metadata.term = 1;
-    metadata.servers = encode_servers({self});
-    metadata.servers_index = kFirstSnapshot;
-    batch.state = state;
-    batch.snapshot = metadata;
-    batch.restart = true;
-    batch.committed = kFirstSnapshot;
-  } else {
-    co_return loaded;
+    co_return Error{Code::invalid,
+                    "failed to reset the cluster: this server has no cluster state; start a new "
+                    "cluster instead"};
   }
+  Entries::Batch batch;
+  Server self;
+  self.id = options_.id;
+  self.address = options_.address;
+  HardState state;
+  state.term = 1;
+  state.cluster = random_id(*env_.random);
+  state.self = options_.id;
+  SnapshotMetadata metadata;
+  metadata.index = kFirstSnapshot;
+  metadata.term = 1;
+  metadata.servers = encode_servers({self});
+  metadata.servers_index = kFirstSnapshot;
+  batch.state = state;
+  batch.snapshot = metadata;
+  batch.restart = true;
+  batch.committed = kFirstSnapshot;
   Entries::Batch copy = batch;
   const auto written = co_await options_.entries->write(std::move(copy));
   if (!written) co_return written.error();
@@ -229,8 +235,14 @@ Task<Result<RaftLogImpl::Recovered>> RaftLogImpl::replay(std::function<void(Reco
   disk_.loaded(loaded.state, loaded.snapshot);
   entries_.reset(loaded.first, loaded.entries);
   applied_ = std::max(loaded.snapshot.index, std::min(loaded.committed, entries_.last()));
+  if (options_.start == Start::reset) applied_ = entries_.last();
   Result<Recovered> recovered = co_await replay_inner(each);
-  if (!recovered) {
+  if (options_.start == Start::reset) {
+    if (!recovered) co_return recovered;
+    SKIFF_CO_TRY(Record fork, co_await reset_cluster());
+    each(std::move(fork));
+    recovered->revision = applied_revision_;
+  } else if (!recovered) {
     SKIFF_CO_TRY(const bool repairable, has_other_voters());
     if (recovered.error().reason != store::kDamagedDatabase || !repairable) co_return recovered;
     mark_damaged(recovered.error().message);

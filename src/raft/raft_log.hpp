@@ -65,7 +65,6 @@ class RaftLogImpl final : public RaftLog {
   Task<Result<void>> promote(Id id) override;
   Task<Result<void>> remove(Id id) override;
   Task<Result<void>> transfer_leadership(Id to) override;
-  Task<Result<void>> force_new_cluster() override;
   Task<void> status_changed() override { co_await status_signal_.wait(); }
 
  private:
@@ -76,7 +75,7 @@ class RaftLogImpl final : public RaftLog {
   Task<Result<Recovered>> replay_inner(const std::function<void(store::Record)>& each);
   Result<bool> has_other_voters() const;
   Task<Result<InnerLog::Handle>> flushed_inner();
-  Result<void> make_reset(Entries::Loaded& loaded, Entries::Batch& batch);
+  Task<Result<store::Record>> reset_cluster();
   Result<void> start_core();
   Result<Index> submit_records(std::span<const store::Record> records, store::Records decoded);
   Error write_rejection() const;
@@ -162,7 +161,6 @@ class RaftLogImpl final : public RaftLog {
   Task<void> update_addresses();
   Servers with_current_addresses() const;
   void members_changed();
-  Task<Result<void>> reset_now();
   std::string local_failure() const;
   PeerStatus peer_status(const Server& server) const;
 

@@ -355,44 +355,6 @@ Task<Result<void>> RaftLogImpl::transfer_and_wait(Id to) {
   co_return co_await with_timeout(*env_.clock, limit, "leadership transfer", std::move(waiting));
 }
 
-Task<Result<void>> RaftLogImpl::force_new_cluster() {
-  if (!started_ || closing_ || damaged()) co_return write_rejection();
-  if (leading() || has_leader_contact()) {
-    co_return Error{Code::conflict,
-                    "the cluster still has a leader; remove the other servers instead"};
-  }
-  // Stop processing, flush pending disk writes, then restart the core.
-  started_ = false;
-  options_.network->set_receiver({});
-  requests_.fail_all({Code::unavailable, "this server is resetting the cluster"});
-  while (transfers_.installing()) co_await change_signal_.wait();
-  co_await disk_.wait_idle();
-  const Result<void> outcome = co_await reset_now();
-  started_ = true;
-  options_.network->set_receiver([this](std::string frame) { receive(std::move(frame)); });
-  members_changed();
-  after_event();
-  co_return outcome;
-}
-
-Task<Result<void>> RaftLogImpl::reset_now() {
-  Entries::Loaded current;
-  current.state = disk_.state();
-  current.snapshot = disk_.snapshot();
-  current.first = entries_.first();
-  for (Index i = entries_.first(); i <= entries_.last(); ++i) {
-    current.entries.push_back(entries_.at(i));
-  }
-  Entries::Batch batch;
-  SKIFF_CO_CHECK(make_reset(current, batch));
-  persist_state(*batch.state);
-  co_await disk_.wait_written(disk_.put_entries(batch.first, batch.entries));
-  entries_.add(batch.first, batch.entries.front());
-  was_leading_ = false;
-  removed_ = false;
-  co_return start_core();
-}
-
 // --- Status.
 
 std::string RaftLogImpl::local_failure() const {

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <charconv>
 
+#include "skiff/store/history_fork.hpp"
+
 namespace skiff::store {
 namespace {
 
@@ -80,6 +82,15 @@ Task<Result<void>> MvccStore::replay() {
   opened_ = true;
   publish_deferred();
   record_time();
+  // At every start, because a log need not persist a compaction.
+  SKIFF_CO_TRY(const Page forks, range(Range::prefix(kForkRecords), 0, 0));
+  const Revision fork = forks.items.empty() ? 0 : forks.items.back()->created;
+  resumable_ = std::max(resumable_, fork);
+  if (fork > log_->compacted()) {
+    // A full disk must not prevent the start.
+    const Result<void> done = co_await log_->compact(fork);
+    if (!done) log::warn("store", "failed to compact the history", {{"error", done.error()}});
+  }
   update_metrics();
   co_return Result<void>();
 }

@@ -12,9 +12,6 @@
 
 namespace skiff::backup {
 
-// Assumed upper bound on the revisions written after a snapshot, if the real number is unknown.
-inline constexpr store::Revision kRevisionBump = 1'000'000'000;
-
 // The current version of every key, without history.
 struct ClusterState {
   store::Revision revision = 0;

@@ -264,9 +264,6 @@ class RaftLog : public store::Log {
   // new leader. Fails if it does not take over, or if no leader appears within the election
   // timeout, but at least two and at most five seconds.
   virtual Task<Result<void>> transfer_leadership(Id to) = 0;
-  // Start::reset at run time, after permanent quorum loss. Commits all local entries. Fails with
-  // conflict while there is a leader.
-  virtual Task<Result<void>> force_new_cluster() = 0;
 
   // Waits for the next change of leader, membership or health.
   virtual Task<void> status_changed() = 0;

@@ -18,6 +18,7 @@
 #include "skiff/membership/join.hpp"
 #include "skiff/membership/trust.hpp"
 #include "skiff/process/data_dir.hpp"
+#include "skiff/store/history_fork.hpp"
 #include "snapshot.hpp"
 #include "snapshot_options.hpp"
 
@@ -308,9 +309,9 @@ Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   store::SqliteOptions sqlite;
   sqlite.path = staged_database;
   sqlite.encryptor = encryptors.for_database;
-  // A database that is older than the snapshot does not show which revisions clients have seen.
+  // The cluster may have gone on without the existing database.
   const Revision min_revision =
-      last < verified.info.revision ? verified.info.revision + kRevisionBump : last;
+      store::revision_after_fork(std::max(last, verified.info.revision), env.clock->wall());
   std::vector<store::Record> records = std::move(loaded->records);
   SKIFF_CO_CHECK(co_await build_database(env, std::move(sqlite), std::move(records), min_revision));
   SKIFF_CO_TRY(const std::string backups,

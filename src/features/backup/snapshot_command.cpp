@@ -265,16 +265,16 @@ void print_list(const Value& items, const cli::OutputFlag& output) {
   std::size_t width = 30;
   for (const Value& i : items.items()) width = std::max(width, i["file"].as_string().size());
   const int w = static_cast<int>(width);
-  std::printf("%-*s %-12s %-21s %-8s %-10s %s\n", w, "FILE", "REVISION", "TIME", "KEYS", "BYTES",
+  std::printf("%-*s %-16s %-21s %-8s %-10s %s\n", w, "FILE", "REVISION", "TIME", "KEYS", "BYTES",
               "VERIFIED");
   for (const Value& i : items.items()) {
     const std::string& file = i["file"].as_string();
     if (const Value* problem = i.find("problem")) {
-      std::printf("%-*s %-54s no: %s\n", w, file.c_str(), "", problem->as_string().c_str());
+      std::printf("%-*s %-58s no: %s\n", w, file.c_str(), "", problem->as_string().c_str());
       continue;
     }
     const std::string keys = i.has("keys") ? std::to_string(i["keys"].as_int()) : "-";
-    std::printf("%-*s %-12lld %-21s %-8s %-10lld %s\n", w, file.c_str(),
+    std::printf("%-*s %-16lld %-21s %-8s %-10lld %s\n", w, file.c_str(),
                 static_cast<long long>(i["revision"].as_int()), i["time"].as_string().c_str(),
                 keys.c_str(), static_cast<long long>(i["bytes"].as_int()),
                 i["whole"].as_bool() ? "yes" : "encrypted");

@@ -5,7 +5,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <filesystem>
+#include <fstream>
 
 #include "hardened.hpp"
 #include "service_manager.hpp"
@@ -13,6 +15,7 @@
 #include "skiff/base/files.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/cli/paths.hpp"
+#include "skiff/store/history_fork.hpp"
 
 namespace skiff::install {
 namespace {
@@ -57,6 +60,14 @@ Result<void> replace_with_link(const std::string& from, const std::string& to) {
   SKIFF_CHECK(files::rename_durably(temporary, to));
   ::unlink(temporary.c_str());  // a rename between links to one file does nothing
   return {};
+}
+
+// A missing file counts as empty.
+bool have_equal_contents(const std::string& one, const std::string& other) {
+  using Bytes = std::istreambuf_iterator<char>;
+  std::ifstream a(one, std::ios::binary);
+  std::ifstream b(other, std::ios::binary);
+  return std::equal(Bytes(a), Bytes(), Bytes(b), Bytes());
 }
 
 // Links instead of renames, so that both names exist after a power failure.
@@ -142,6 +153,12 @@ Result<void> Upgrade::roll_back() {
     SKIFF_CHECK(files::rename_durably(directory_ + kConfirmedMarker, directory_ + kPendingMarker));
   }
   if (file_exists(directory_ + kStateFiles[0])) {
+    // Clients may have seen what the new version wrote.
+    const bool unchanged = std::ranges::all_of(kStateFiles, [this](const char* name) {
+      return have_equal_contents(directory_ + name, data_dir_ + name);
+    });
+    const std::string marker = data_dir_ + kStateFiles[0] + store::kForkMarkerSuffix;
+    if (!unchanged) SKIFF_CHECK(replace_with_link(directory_ + kPendingMarker, marker));
     for (const char* name : kStateFiles) {
       // The new version's write-ahead log must never be applied to the old database.
       const std::string path = data_dir_ + name;

@@ -18,6 +18,7 @@
 #include "skiff/membership/kubernetes_release.hpp"
 #include "skiff/process/data_dir.hpp"
 #include "skiff/process/data_ownership.hpp"
+#include "skiff/store/history_fork.hpp"
 
 namespace skiff::migrate {
 namespace {
@@ -125,8 +126,8 @@ Task<Result<void>> stage_database(Env env, Plan* plan, std::string stage) {
   sqlite.path = stage + "/state.db";
   sqlite.encryptor = encryption->encryptor();
   // A snapshot may be older than what clients have seen.
-  std::vector<store::Record> records =
-      to_records(std::move(plan->objects), plan->revision + backup::kRevisionBump);
+  std::vector<store::Record> records = to_records(
+      std::move(plan->objects), store::revision_after_fork(plan->revision, env.clock->wall()));
   const store::Revision last = records.back().item->modified;
   records.emplace_back().item = membership::release_item(api::release(), last + 1);
   co_return co_await backup::build_database(env, std::move(sqlite), std::move(records), 0);

@@ -1,11 +1,14 @@
 #include "sqlite/sqlite_log.hpp"
 
+#include <unistd.h>
+
 #include <atomic>
 #include <set>
 #include <span>
 #include <thread>
 
 #include "skiff/base/scope_exit.hpp"
+#include "skiff/store/history_fork.hpp"
 #include "sqlite/sqlite_file.hpp"
 #include "sqlite/sqlite_open.hpp"
 
@@ -30,6 +33,7 @@ class SqliteLog final : public Log {
  public:
   SqliteLog(Env env, SqliteOptions options, std::shared_ptr<DiskState> disk)
       : env_(env),
+        fork_marker_(options.path + kForkMarkerSuffix),
         volatile_interval_(options.volatile_interval),
         keys_per_scan_(options.keys_per_scan),
         disk_(std::move(disk)),
@@ -78,7 +82,17 @@ class SqliteLog final : public Log {
     }
     co_await reading.join();
     if (failure) co_return *failure;
-    co_return file_->recovered();
+    Recovered recovered = file_->recovered();
+    if (::access(fork_marker_.c_str(), F_OK) != 0) co_return recovered;
+    const Record fork = make_fork_record(recovered.revision, env_.clock->wall());
+    const Records appended = std::make_shared<const std::vector<Record>>(1, fork);
+    SKIFF_CO_CHECK(co_await append(appended));
+    SKIFF_CO_CHECK(co_await sync());
+    if (::unlink(fork_marker_.c_str()) != 0)
+      co_return errno_error(errno, "failed to delete " + fork_marker_);
+    each(fork);
+    recovered.revision = fork.item->modified;
+    co_return recovered;
   }
 
   Task<Result<void>> append(Records records) override {
@@ -389,6 +403,7 @@ class SqliteLog final : public Log {
       "failed to checkpoint the write-ahead log; retrying";
 
   Env env_;
+  std::string fork_marker_;
   Duration volatile_interval_;
   std::size_t keys_per_scan_;
   std::shared_ptr<DiskState> disk_;

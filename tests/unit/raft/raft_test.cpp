@@ -285,16 +285,19 @@ TEST_CASE("after a cluster reset, former members are rejected", "[raft]") {
   c.make(3);
   REQUIRE(c.put(1, "a", "1").has_value());
   c.loop.run(500ms);
+  c.crash(3);
+  REQUIRE(c.put(1, "lost", "1").has_value());
+  const store::Revision lost = c.nodes[1].log->status().revision;
   c.crash(1);
   c.crash(2);
-  c.loop.run(2s);
-  CHECK_FALSE(c.put(3, "b", "1").has_value());
-  SECTION("without stopping") { REQUIRE(c.wait(c.nodes[3].log->force_new_cluster()).has_value()); }
-  SECTION("at its start") {
+  REQUIRE(c.start(3, Start::reset).has_value());
+  SECTION("and the server goes on") {}
+  SECTION("and the server crashes") {
     c.crash(3);
-    REQUIRE(c.start(3, Start::reset).has_value());
+    REQUIRE(c.start(3, Start::join).has_value());
   }
   REQUIRE(c.wait_leader() == 3);
+  CHECK(c.nodes[3].log->status().revision > lost);
   REQUIRE(c.put(3, "b", "2").has_value());
   REQUIRE(c.start(1, Start::join).has_value());
   REQUIRE(c.start(2, Start::join).has_value());
@@ -311,7 +314,7 @@ TEST_CASE("after a cluster reset, former members are rejected", "[raft]") {
   REQUIRE(c.wait(c.nodes[3].log->add(server)).has_value());
   REQUIRE(c.wait(c.nodes[3].log->promote(1)).has_value());
   c.loop.run(500ms);
-  CHECK(c.nodes[1].listener->values.size() == 3);
+  CHECK(c.nodes[1].listener->values.size() == 4);  // with the fork's record
 }
 
 TEST_CASE("a server whose disk was emptied is noticed", "[raft]") {

@@ -7,7 +7,7 @@
 //   read SERVER            a linearizable read; prints the revision
 //   state SERVER...        prints its role and its view of the leader
 //   members SERVER         prints the members with roles
-//   crash, start, stop SERVER;  wipe SERVER (its disk);  reset SERVER
+//   crash, start, stop SERVER;  wipe SERVER (its disk)
 //   add, promote, remove, hand SERVER (to send the request to another server: "add 4 at 2")
 //   cut A B, oneway A B, isolate A, heal
 //   full SERVER, room SERVER
@@ -135,9 +135,6 @@ class Script {
     if (w[0] == "remove") return describe(c_.wait(log.remove(server.id)));
     return describe(c_.wait(log.transfer_leadership(server.id)));
   }
-  std::string reset(const Words& w) {
-    return describe(c_.wait(node(w[1]).log->force_new_cluster()));
-  }
   std::string cut(const Words& w) {
     if (w[0] == "isolate") {
       c_.links.isolate(id(w[1]), c_.ids());
@@ -170,9 +167,9 @@ const std::map<std::string, Script::Command> Script::kCommands = {
     {"trouble", &Script::failure}, {"crash", &Script::crash},   {"stop", &Script::stop},
     {"start", &Script::start},     {"wipe", &Script::wipe},     {"add", &Script::change},
     {"promote", &Script::change},  {"remove", &Script::change}, {"hand", &Script::change},
-    {"reset", &Script::reset},     {"cut", &Script::cut},       {"oneway", &Script::cut},
-    {"isolate", &Script::cut},     {"heal", &Script::heal},     {"full", &Script::disk},
-    {"room", &Script::disk},       {"leader", &Script::leader},
+    {"cut", &Script::cut},         {"oneway", &Script::cut},    {"isolate", &Script::cut},
+    {"heal", &Script::heal},       {"full", &Script::disk},     {"room", &Script::disk},
+    {"leader", &Script::leader},
 };
 
 // The file as it should be.

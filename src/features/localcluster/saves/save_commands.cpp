@@ -25,6 +25,7 @@
 #include "skiff/cli/paths.hpp"
 #include "skiff/cli/user_kubeconfig.hpp"
 #include "skiff/linux/system.hpp"
+#include "skiff/store/history_fork.hpp"
 #include "up_arguments.hpp"
 
 namespace skiff::localcluster {
@@ -206,7 +207,7 @@ Result<PodNames> replace_with_save(const cli::LocalCluster& cluster, const Stagi
   const auto replace = [&]() -> Result<PodNames> {
     SKIFF_TRY(const CarriedOver old, carry_over(cluster, staged));
     const store::Revision revision =
-        old.revision.value_or(saved.state.revision + backup::kRevisionBump);
+        old.revision.value_or(store::revision_after_fork(saved.state.revision, RealClock().wall()));
     SKIFF_TRY(PodNames pods, saved.restore_database(staged, cluster, revision));
     SKIFF_CHECK(staging.install(kStagedCluster, real_directory(cluster)));
     if (old.has_keys) return pods;

@@ -5,6 +5,7 @@
 #include <fstream>
 
 #include "restore.hpp"
+#include "skiff/store/history_fork.hpp"
 #include "snapshot.hpp"
 
 namespace skiff::backup::snapshot_scheduler_test {
@@ -237,7 +238,7 @@ TEST_CASE("a restored database continues above all known revisions") {
   CHECK(b.put("/new") > 1000);
 }
 
-TEST_CASE("restoring over a database that is older than the snapshot skips revisions") {
+TEST_CASE("each restore of a snapshot skips the revisions of the earlier ones") {
   Fixture b;
   store::SqliteOptions sqlite;
   sqlite.path = b.directory.string() + "/state.db";
@@ -251,7 +252,24 @@ TEST_CASE("restoring over a database that is older than the snapshot skips revis
   REQUIRE(b.run(restore_snapshot(b.env, request)).has_value());
   const auto restored = b.run(read_database(b.env, sqlite));
   REQUIRE(restored.has_value());
-  CHECK(restored->revision > state.revision + kRevisionBump);
+  CHECK(restored->revision > state.revision + 1'000'000'000);
+  b.advance(1min);
+  SECTION("over a database that the cluster has left behind") {}
+  SECTION("without a database") {
+    REQUIRE(move_to_backup(sqlite.path, b.clock.wall()).has_value());
+  }
+  REQUIRE(b.run(restore_snapshot(b.env, request)).has_value());
+  CHECK(b.run(read_database(b.env, sqlite)).value().revision > restored->revision + 10'000'000);
+}
+
+TEST_CASE("forks of one state differ, also with a clock that is behind") {
+  for (const WallTime now : {WallTime(1min), WallTime(24h * 365 * 60)}) {
+    for (const store::Revision known : {59'999'999L, 4'000'000'000'000'000L}) {
+      const store::Revision first = store::revision_after_fork(known, now);
+      CHECK(first > known + 1'000'000'000);
+      CHECK(store::revision_after_fork(known, now + 1s) >= first + 1'000'000);
+    }
+  }
 }
 
 TEST_CASE("an existing snapshot directory keeps its mode") {
