@@ -59,6 +59,7 @@ Result<std::unique_ptr<ServerSnapshots>> ServerSnapshots::make(const Feature::Se
   auto save = [env, &store, save_options](std::string path) {
     return store::save_snapshot(env, store, std::move(path), save_options);
   };
+  scheduler.barrier = [&store] { return store.barrier(); };
   SnapshotUploader::Options upload;
   upload.directory = scheduler.directory;
   upload.created = scheduler.created;

@@ -24,6 +24,9 @@ struct SnapshotSchedulerOptions {
   // snapshots are not encrypted.
   std::function<Result<void>(const std::string& snapshot, const std::string& encrypted)> encrypt;
   std::string owner;  // SnapshotName::owner of encrypted snapshots
+  // Store::barrier(), if set. It precedes each retained snapshot, because a restore takes the
+  // newest file for the newest state.
+  std::function<Task<Result<store::Revision>>()> barrier;
 };
 
 // Takes a server's snapshots, one at a time, into files named by their time (snapshot_names.hpp).
@@ -51,6 +54,7 @@ class SnapshotScheduler {
   Task<Result<store::SnapshotInfo>> take_snapshot(std::string path, bool kept);
   Task<Result<store::SnapshotInfo>> take_exclusively(bool temporary);
   Task<Result<std::vector<std::string>>> list_directory();
+  Task<Result<void>> catch_up();
   std::string path_of(const SnapshotName& name) const;
   Task<Duration> initial_delay();
 

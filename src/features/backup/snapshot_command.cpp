@@ -71,7 +71,11 @@ Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments arguments) {
   SKIFF_CO_TRY(const auto stream, co_await client->stream(std::move(request)));
   if (stream->status() != 200) {
     SKIFF_CO_TRY(const std::string text, co_await stream->read_all(1U << 20U));
-    co_return client::error_from_response(stream->status(), text);
+    const Error error = client::error_from_response(stream->status(), text);
+    if (error.code != Code::unavailable) co_return error;
+    // For the caller, unavailable means that the server is stopped.
+    co_return Error{Code::conflict,
+                    error.message + "; use another server, or stop this one to save its own copy"};
   }
   files::AtomicFile file(arguments.path);
   SKIFF_CO_CHECK(file.open());
@@ -109,6 +113,7 @@ Result<void> apply_raft_log(ClusterState& state, const std::string& data_dir,
   if (!fs::exists(data_dir + "/server.json", ec) || !fs::exists(data_dir + "/raft", ec)) return {};
   SKIFF_TRY(const auto records,
             raft::read_unapplied_records(data_dir + "/raft", state.revision, encryptor));
+  std::fputs("warning: this server is stopped; other servers may have newer writes\n", stderr);
   std::map<std::string, store::Record> latest;
   for (const store::Record& record : records) {
     latest.insert_or_assign(record.item->key, record);

@@ -16,6 +16,7 @@ using store::SnapshotInfo;
 
 constexpr std::string_view kTemporaryPrefix = ".aside-";
 constexpr Duration kRetryDelay = 10min;
+constexpr int kBarrierRetries = 30;
 constexpr Duration kListingTimeout = 1min;
 
 // Creates the directory, and records `names` in `options.created` before the files exist. With
@@ -183,6 +184,13 @@ Task<Result<std::vector<std::string>>> SnapshotScheduler::list_directory() {
   return listings_.run("list " + options_.directory, kListingTimeout, std::move(list));
 }
 
+Task<Result<void>> SnapshotScheduler::catch_up() {
+  if (!options_.barrier) co_return Result<void>();
+  const Result<store::Revision> current = co_await options_.barrier();
+  if (!current) co_return annotate(current.error(), "this server's copy may be out of date");
+  co_return Result<void>();
+}
+
 Task<Result<SnapshotInfo>> SnapshotScheduler::take(bool temporary) {
   Result<SnapshotInfo> done = co_await take_exclusively(temporary);
   if (temporary) co_return done;
@@ -198,6 +206,7 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take_exclusively(bool temporary) {
   std::string path =
       options_.directory + "/" + std::string(kTemporaryPrefix) + env_.random->uuid() + ".snapshot";
   if (!temporary) {
+    SKIFF_CO_CHECK(co_await catch_up());
     SnapshotName name;
     // Retention and restore order snapshots by name, which must hold with a clock in 1970 too.
     SKIFF_CO_TRY(const std::vector<std::string> files, co_await list_directory());
@@ -255,7 +264,13 @@ Task<void> SnapshotScheduler::run() {
         env_.clock->wall() + std::chrono::duration_cast<std::chrono::microseconds>(wait);
     co_await race(env_.clock->sleep_for(wait), env_.clock->sleep_until_wall(due));
     wait = options_.every;
-    if (current_revision_() == last_revision_) continue;
+    // A server that is cut off sees no changes either. An election, as after a start, ends sooner.
+    Result<void> current = co_await catch_up();
+    for (int attempt = 0; !current && attempt < kBarrierRetries; ++attempt) {
+      co_await env_.clock->sleep_for(1s);
+      current = co_await catch_up();
+    }
+    if (current && failure_.empty() && current_revision_() == last_revision_) continue;
     const Result<SnapshotInfo> done = co_await take(false);
     if (done) {
       log::info("backup", "snapshot taken",

@@ -23,6 +23,7 @@ TEST_CASE("without a quorum, a role that may have been revoked exports nothing")
   REQUIRE(r.status(1, "GET", "/skiff/v1/state", "", "jane") == 200);
   r.log(1).cut = true;
   CHECK(r.status(1, "GET", "/skiff/v1/state") == 503);
+  CHECK(r.status(1, "GET", "/skiff/v1/snapshot") == 503);
   CHECK(r.status(1, "GET", "/skiff/v1/snapshot", "", "jane") == 503);
 }
 

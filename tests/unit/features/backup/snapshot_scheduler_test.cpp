@@ -272,6 +272,31 @@ TEST_CASE("forks of one state differ, also with a clock that is behind") {
   }
 }
 
+Task<Result<store::Revision>> barrier_unless(const bool* cut_off) {
+  if (*cut_off) co_return unavailable("no quorum");
+  co_return store::Revision{1};
+}
+
+TEST_CASE("the schedule of a server that is cut off fails until it is back") {
+  Fixture b;
+  b.open(store::make_memory_log());
+  bool cut_off = false;
+  SnapshotSchedulerOptions options = b.options(1h, 5);
+  options.barrier = [&] { return barrier_unless(&cut_off); };
+  SnapshotScheduler scheduler(b.env, options, b.saving(), [&] { return b.store->revision(); });
+  b.group.spawn("snapshots", scheduler.run());
+  b.advance(1min);
+  SECTION("with changes") { b.put("/a"); }
+  SECTION("without changes") {}
+  cut_off = true;
+  for (int i = 0; i < 100; ++i) b.advance(1min);
+  CHECK(b.kept().size() == 1);
+  CHECK(scheduler.failure() == "this server's copy may be out of date: no quorum");
+  cut_off = false;
+  b.advance(11min);
+  CHECK(scheduler.failure().empty());
+}
+
 TEST_CASE("an existing snapshot directory keeps its mode") {
   Fixture b;
   b.open(store::make_memory_log());
