@@ -313,6 +313,10 @@ void Worker::create_kubelet() {
                                                 network, kubelet_options_);
 }
 
+Task<void> Worker::kill_pods() {
+  if (kubelet_) co_await kubelet_->kill_pods();
+}
+
 Task<void> Worker::kill_pods_on_host_shutdown() {
   if (!kubelet_) co_return;
   auto check_shutdown = [] { return process::host_shutting_down(); };

@@ -31,7 +31,10 @@ Task<Result<void>> remove_server(Env env, AdminArguments arguments) {
   const std::string name = arguments.positional[0];
   SKIFF_CO_CHECK(co_await cli::send_request(client.get(), http::Method::delete_,
                                             "/skiff/v1/servers/" + http::percent_encode(name)));
-  std::printf("server %s removed\n", name.c_str());
+  std::printf(
+      "server %s removed\nIf skiff is stopped or unreachable there, its pods may still run; "
+      "shut that machine down before you delete its Node.\n",
+      name.c_str());
   co_return Result<void>();
 }
 

@@ -59,7 +59,9 @@ http::TlsClientOptions peer_tls(const Identity& identity) {
 }
 
 Task<Result<void>> ClusterMembership::prepare() { co_return Result<void>(); }
-Task<void> ClusterMembership::wait_for_state(store::Store* /*store*/) { co_return; }
+Task<Result<void>> ClusterMembership::wait_for_state(store::Store* /*store*/) {
+  co_return Result<void>();
+}
 Task<void> ClusterMembership::leave_election() { co_return; }
 Task<void> ClusterMembership::transfer_leadership() { co_return; }
 Task<void> ClusterMembership::stop() { co_return; }

@@ -18,6 +18,7 @@ namespace skiff::membership {
 namespace {
 
 constexpr Duration kRetryDelay = 1s;
+constexpr Duration kRemovalTimeout = 15s;
 constexpr Duration kMaxTimeWithoutContact = 5s;
 // Longer than an election. A server must also start without a quorum, or with a full disk.
 constexpr Duration kVerificationWait = 3s;
@@ -35,6 +36,11 @@ const ServerRecord* record_of(const std::vector<ServerRecord>& records, raft::Id
 std::string member_name(const std::vector<ServerRecord>& records, raft::Id id) {
   const ServerRecord* record = record_of(records, id);
   return record != nullptr ? record->name : std::to_string(id);
+}
+
+Error removal_error() {
+  return {Code::conflict,
+          std::string("this server was removed from its cluster; ") + store::kRejoinAdvice};
 }
 
 // Raft changes one member at a time, and reports a concurrent change as a conflict.
@@ -130,10 +136,7 @@ Task<Result<void>> RaftMembership::prepare() {
   const bool bootstraps = options_.server.empty();
   if (known) {
     me_ = *known;
-    if (me_.removed) {
-      co_return Error{Code::conflict, std::string("this server was removed from its cluster; ") +
-                                          store::kRejoinAdvice};
-    }
+    if (me_.removed) co_return removal_error();
     if (me_.name != options_.node_name) {
       co_return Error{Code::conflict, "this data directory belongs to server " + me_.name +
                                           "; start it with --node-name " + me_.name};
@@ -216,7 +219,7 @@ Task<void> RaftMembership::wait_until_verified() {
   const TimePoint deadline = env_.clock->now() + kVerificationWait;
   for (bool advised = false;; co_await env_.clock->sleep_for(20ms)) {
     const raft::RaftStatus status = log_->status();
-    if (status.integrity == raft::Integrity::verified) co_return;
+    if (status.integrity == raft::Integrity::verified || record_removal()) co_return;
     if (env_.clock->now() < deadline) continue;
     if (status.integrity == raft::Integrity::unverified) co_return;
     if (std::exchange(advised, true)) continue;
@@ -227,17 +230,19 @@ Task<void> RaftMembership::wait_until_verified() {
   }
 }
 
-Task<void> RaftMembership::wait_for_state(store::Store* store) {
+Task<Result<void>> RaftMembership::wait_for_state(store::Store* store) {
   co_await wait_until_verified();
-  if (has_caught_up()) co_return;
+  if (record_removal()) co_return removal_error();
+  if (has_caught_up()) co_return Result<void>();
   log::info("membership", "waiting for the cluster's state");
-  for (;;) {
+  while (!record_removal()) {
     if (has_caught_up()) {
       const auto current = co_await store->barrier();
-      if (current) co_return;
+      if (current) co_return Result<void>();
     }
     co_await env_.clock->sleep_for(100ms);
   }
+  co_return removal_error();
 }
 
 Task<api::Value> RaftMembership::report() {
@@ -344,13 +349,18 @@ Task<void> RaftMembership::become_voter() {
   }
 }
 
-Task<void> RaftMembership::watch_removal(std::function<void()> removed) {
-  while (log_->status().state != "removed") co_await log_->status_changed();
+// Returns whether this server was removed.
+bool RaftMembership::record_removal() {
+  if (me_.removed || log_->status().state != "removed") return me_.removed;
   me_.removed = true;
   if (const auto ok = me_.write(options_.data_dir); !ok) {
     log::warn("membership", "failed to record this server's removal", {{"error", ok.error()}});
   }
-  log::warn("membership", "this server was removed from its cluster; stopping");
+  return true;
+}
+
+Task<void> RaftMembership::watch_removal(std::function<void()> removed) {
+  while (!record_removal()) co_await log_->status_changed();
   removed();
 }
 
@@ -442,25 +452,43 @@ Task<Result<void>> RaftMembership::admit(ServerRecord record) {
                   "another server is joining as " + record.name + "; use another --node-name"};
 }
 
+// An attempt fails during another membership change, and when the leader changes, as it does if it
+// is the one to be removed.
 Task<Result<void>> RaftMembership::remove(std::string name) {
+  const TimePoint deadline = env_.clock->now() + kRemovalTimeout;
+  for (std::optional<raft::Id> id;;) {
+    auto removing = try_remove(name, &id);
+    const Result<void> done = co_await std::move(removing);
+    if (done || (record_removal() && name == me_.name)) co_return Result<void>();
+    const Code code = done.error().code;
+    const bool refused = code == Code::invalid || code == Code::not_found;
+    if (refused || me_.removed || env_.clock->now() >= deadline) co_return done;
+    co_await env_.clock->sleep_for(200ms);
+  }
+}
+
+// Sets `id` once, so that a later attempt spares a new server of the same name.
+Task<Result<void>> RaftMembership::try_remove(std::string name, std::optional<raft::Id>* id) {
   store::Store& store = registry_->store();
   SKIFF_CO_CHECK(co_await store.barrier());
   const std::vector<ServerRecord> records = server_records(store);
   const raft::RaftStatus status = log_->status();
-  const auto member = std::ranges::find_if(status.servers, [&](const raft::PeerStatus& p) {
-    return member_name(records, p.server.id) == name;
-  });
-  const std::string key = std::string(kServerRecords) + name;
-  const auto record = store.get(key);
-  if (member == status.servers.end() && !record) {
+  for (const raft::PeerStatus& member : status.servers) {
+    if (!*id && member_name(records, member.server.id) == name) *id = member.server.id;
+  }
+  const auto named = std::ranges::find(records, name, &ServerRecord::name);
+  if (!*id && named != records.end()) *id = parse_id(named->id);
+  if (!*id) {
     co_return Error{Code::not_found,
                     "there is no server named " + name + ": skiff status shows them"};
   }
-  if (member != status.servers.end()) SKIFF_CO_CHECK(co_await log_->remove(member->server.id));
-  if (!record) co_return Result<void>();
   std::vector<store::Op> ops(1);
   ops[0].type = store::Op::Type::erase;
-  ops[0].key = key;
+  ops[0].key = std::string(kServerRecords) + name;
+  const auto record = store.get(ops[0].key);
+  // Also if it is not listed here, because another request's change may not be committed yet.
+  SKIFF_CO_CHECK(co_await log_->remove(**id));
+  if (!record || record_of(records, **id) == nullptr) co_return Result<void>();
   ops[0].expect = (*record)->modified;
   // A server that removed itself cannot write, but a leftover record has no effect.
   co_await store.commit(std::move(ops));

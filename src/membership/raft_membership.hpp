@@ -51,7 +51,7 @@ class RaftMembership final : public ClusterMembership {
   Result<void> set_identity(const Identity& identity) override;
   Result<std::unique_ptr<store::Log>> open_log(
       std::shared_ptr<const store::Encryptor> encryptor) override;
-  Task<void> wait_for_state(store::Store* store) override;
+  Task<Result<void>> wait_for_state(store::Store* store) override;
 
   // Writes this server's record, becomes a voter, maintains the kubernetes endpoints. `removed` is
   // called once, when this server is removed from the cluster.
@@ -70,6 +70,7 @@ class RaftMembership final : public ClusterMembership {
   }
   api::Value status() const;
   Task<api::Value> report() override;
+  bool was_removed() const override { return me_.removed; }
   bool shared() const override { return true; }
   // https://... of the leader; "" when it is not known, or is this server.
   std::string leader_address() const override;
@@ -84,6 +85,8 @@ class RaftMembership final : public ClusterMembership {
   Result<void> check_new_directory() const;
   Result<void> check_joining_server(const ServerRecord& server) const;
   Task<Result<store::Revision>> write_record(ServerRecord record, store::Revision expect);
+  Task<Result<void>> try_remove(std::string name, std::optional<raft::Id>* id);
+  bool record_removal();
   Task<void> register_member();
   Task<void> become_voter();
   Task<void> watch_removal(std::function<void()> removed);

@@ -107,6 +107,7 @@ class RaftLogImpl final : public RaftLog {
   void receive(std::string bytes);
   void receive_frame(const FrameHeader& header, std::string_view payload);
   bool accept_frame(const FrameHeader& header);
+  bool is_non_member(Id sender, const skiff_message& message) const;
   void receive_core(const FrameHeader& header, std::string_view payload);
   void receive_non_member(const FrameHeader& header, std::string_view payload);
   std::optional<Server> find(Id id) const;

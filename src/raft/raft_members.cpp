@@ -273,7 +273,7 @@ Task<Result<void>> RaftLogImpl::probe_majority(Servers voters) {
       with_timeout(*env_.clock, options_.request_timeout / 2, "membership change", wait());
   const Result<void> outcome = co_await std::move(waiting);
   if (outcome || outcome.error().code != Code::timeout) co_return outcome;
-  co_return Error{Code::conflict,
+  co_return Error{Code::invalid,
                   "the cluster would lose its quorum, because " + join(missing, " and ") +
                       " cannot store writes; nothing was changed; first repair or remove the "
                       "servers that have failed"};

@@ -388,6 +388,15 @@ void RaftLogImpl::receive_frame(const FrameHeader& header, std::string_view payl
   }
 }
 
+// A server that was removed while it was away may not know the present leader, so followers answer
+// too. A candidate's log has the entry that added it, so one that has applied more has seen that.
+bool RaftLogImpl::is_non_member(Id sender, const skiff_message& message) const {
+  if (core_.find(sender)) return false;
+  if (leading()) return true;
+  return message.type == SKIFF_VOTE && message.index < applied_ && has_leader_contact() &&
+         std::ranges::count(core_.committed_servers(), sender, &Server::id) == 0;
+}
+
 void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view payload) {
   auto message = decode_core(payload);
   if (!message) {
@@ -395,7 +404,7 @@ void RaftLogImpl::receive_core(const FrameHeader& header, std::string_view paylo
     return;
   }
   Peer& peer = peers_[header.from];
-  if (leading() && !core_.find(header.from)) {
+  if (is_non_member(header.from, message->fields)) {
     const TimePoint now = env_.clock->now();
     if (!peer.notified_non_member || now - *peer.notified_non_member > std::chrono::seconds(1)) {
       peer.notified_non_member = now;

@@ -93,6 +93,10 @@ Task<ClusterApi::Response> ClusterApi::remove_server(std::string name) {
   apiserver::NodeBindings bindings(registry_);
   const Result<void> released = co_await bindings.release_server(name);
   if (!removed && !released) co_return removed.error();
+  if (!released && released.error().code == Code::unavailable) {
+    co_return annotate(released.error(),
+                       "the server is removed, but its name is still reserved; repeat the command");
+  }
   co_return api::Value::object({{"removed", name}});
 }
 

@@ -9,6 +9,7 @@
 #include "leader.hpp"
 #include "network_warnings.hpp"
 #include "skiff/agent/addresses.hpp"
+#include "skiff/agent/node_runtime.hpp"
 #include "skiff/agent/worker.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/files.hpp"
@@ -79,16 +80,25 @@ class Server {
                 {{"server", server_url()}, {"kubeconfig", options_.kubeconfig()}});
       loop_latency_.emplace(metrics_);  // excludes the slow iterations during startup
       while (!stop_requested_) co_await stop_signal_.wait();
-      log::info("server", "stopping; pods keep running");
+      if (!membership_->was_removed()) log::info("server", "stopping; pods keep running");
       if (address_lost_) *exit_code = process::kRestartExitCode;
       if (version_unsupported_) *exit_code = 1;
     }
     shutdown_timer_.cancel();  // pods have their own grace periods
     supervision_.stop_restarting();
-    if (worker_) co_await worker_->kill_pods_on_host_shutdown();
+    const bool removed = membership_ && membership_->was_removed();
+    if (worker_ && removed) co_await worker_->kill_pods();
+    if (worker_ && !removed) co_await worker_->kill_pods_on_host_shutdown();
     start_shutdown_timer();
     co_await stop();
     shutdown_timer_.cancel();
+    if (!membership_ || !membership_->was_removed()) co_return;
+    // The cluster replaces these pods, and no kubelet will run here to learn of it.
+    auto removing = agent::remove_all_pods(env_, options_.data_dir);
+    const Result<void> done = co_await std::move(removing);
+    if (done) co_return;
+    log::error("server", "failed to remove this server's pods", {{"error", done.error()}});
+    *exit_code = 1;
   }
 
  private:
@@ -134,7 +144,7 @@ class Server {
     SKIFF_CO_CHECK(co_await open_store());
     if (options_.cluster_reset) co_return Result<void>();
     mux_.explain_unavailability([this] { return membership_->check(); });
-    co_await membership_->wait_for_state(store_.get());
+    SKIFF_CO_CHECK(co_await membership_->wait_for_state(store_.get()));
     SKIFF_CO_CHECK(
         co_await membership::adopt_cluster_version(&clock_, store_.get(), membership_.get()));
     SKIFF_CO_CHECK(co_await membership::select_release(env_, store_.get(), &options_));

@@ -45,7 +45,9 @@ class Worker {
   // Creates the enabled components that the host supports, and logs those it does not.
   Task<Result<void>> make(const membership::Identity& identity);
   Task<Result<void>> start(TaskGroup& group);
-  // Gracefully terminates pods if the host is shutting down. Call before stop_kubelet().
+  // Gracefully terminates pods, or does so if the host is shutting down. Call before
+  // stop_kubelet().
+  Task<void> kill_pods();
   Task<void> kill_pods_on_host_shutdown();
   // Stops managing pods, which keep running. Call before the group is cancelled.
   Task<void> stop_kubelet();

@@ -65,8 +65,8 @@ class ClusterMembership {
   virtual Result<std::unique_ptr<store::Log>> open_log(
       std::shared_ptr<const store::Encryptor> encryptor) = 0;
   // Returns once the store has a state that may be served: a joining server has received it, and
-  // a damaged one is repaired.
-  virtual Task<void> wait_for_state(store::Store* store);
+  // a damaged one is repaired. Fails if this server learns that it was removed.
+  virtual Task<Result<void>> wait_for_state(store::Store* store);
   // `registry` outlives the tasks of start() and all requests.
   void set_registry(registry::Registry& registry) noexcept { registry_ = &registry; }
   // `removed` is called once if this server is removed from the cluster.
@@ -78,6 +78,9 @@ class ClusterMembership {
   virtual Task<void> transfer_leadership();  // before the port is closed, if the store is open
   virtual Task<void> stop();                 // after the store is closed
 
+  // Whether this server knows that it was removed, now or in an earlier run. Valid after stop()
+  // too.
+  virtual bool was_removed() const { return false; }
   // Whether other servers can join and write to the datastore.
   virtual bool shared() const = 0;
   // Selects the server that runs the controllers. Null: the store's leader does.

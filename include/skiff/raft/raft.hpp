@@ -254,7 +254,7 @@ class RaftLog : public store::Log {
   // Waits until the standby has nearly caught up, then makes it a voter. Fails with not_found or
   // unavailable.
   //
-  // promote() and remove() fail with conflict, and change nothing, unless a majority of the
+  // promote() and remove() fail with invalid, and change nothing, unless a majority of the
   // resulting voters first acknowledges a new entry.
   virtual Task<Result<void>> promote(Id id) = 0;
   // A leader that is being removed transfers leadership first. Fails with invalid for the last

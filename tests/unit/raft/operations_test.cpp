@@ -100,7 +100,7 @@ TEST_CASE("a removal that would destroy the quorum is refused", "[raft]") {
     CAPTURE(asked, removed);
     const Result<void> refused = c.wait(c.nodes[asked].log->remove(removed));
     REQUIRE_FALSE(refused.has_value());
-    CHECK(refused.error().code == Code::conflict);
+    CHECK(refused.error().code == Code::invalid);
     CHECK(refused.error().message.find(Cluster::address(2)) != std::string::npos);
     CHECK(status_at(c, 1).servers.size() == 3);
     CHECK(c.put(1, "a", "1").has_value());

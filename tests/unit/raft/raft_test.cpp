@@ -280,6 +280,19 @@ TEST_CASE("a cluster shrinks from three servers to one and stays writable", "[ra
   }
 }
 
+TEST_CASE("a removed server that cannot reach the leader learns of it from a follower", "[raft]") {
+  Cluster c;
+  c.make(3);
+  c.loop.run(500ms);
+  c.links.cut = {{1, 3}, {3, 1}};
+  REQUIRE(c.put(1, "a", "1").has_value());
+  c.loop.run(3s);
+  CHECK(c.nodes[3].log->status().state != "removed");
+  REQUIRE(c.wait(c.nodes[1].log->remove(3)).has_value());
+  c.loop.run(3s);
+  CHECK(c.nodes[3].log->status().state == "removed");
+}
+
 TEST_CASE("after a cluster reset, former members are rejected", "[raft]") {
   Cluster c;
   c.make(3);
