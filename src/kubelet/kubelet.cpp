@@ -328,7 +328,7 @@ class Kubelet::Impl {
     co_await node_.register_node();
     // Needed even if the network is ready by now, because the Node status is outdated.
     if (waiting_for_network_) group->spawn("node network", await_network());
-    group->spawn("node status", node_.run());
+    group->spawn("node status", node_.run([this] { drivers_.publish_again(); }));
     co_await dra_.start();
     group->spawn("drivers of devices", dra_.run());
     group->spawn("CSI volume limits", drivers_.run(group));

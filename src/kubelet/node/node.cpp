@@ -14,6 +14,7 @@
 #include "skiff/api/version.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
+#include "skiff/client/reconcile.hpp"
 #include "skiff/linux/cgroup.hpp"
 #include "skiff/linux/kernel.hpp"
 #include "skiff/wellknown/forwarded_ports.hpp"
@@ -317,6 +318,8 @@ Task<void> NodeReporter::register_node() {
       auto patching = nodes_.patch(key_, api::PatchType::merge, std::move(node));
       known = co_await std::move(patching);
     }
+    // An unchanged Node's revision may be too old to read, so a first registration leaves this.
+    if (known && existed_at_ != 0) existed_at_ = client::revision_of(*known->object());
     if (known && !ready_) co_return;
     if (known && co_await write_status()) co_return;
     if (!known && last_failure != known.error().message) {
@@ -392,18 +395,46 @@ Task<void> NodeReporter::renew_lease() {
     lease_ = *written;
   } else {
     lease_ = nullptr;  // conflict or deleted: read it again
+    // A restore that has reverted the Lease may have reverted the status too.
+    if (written.error().code == Code::conflict) outdated_ = true;
     log::debug("kubelet", "failed to renew node lease", {{"error", written.error()}});
   }
 }
 
-Task<void> NodeReporter::run() {
+// `node` was read just after renew_lease().
+Task<bool> NodeReporter::needs_registration(Result<Ptr<corev1::Node>> node) {
+  if (options_.upstream_cluster) co_return false;
+  if (node) {
+    const std::int64_t revision = client::revision_of(*node->object());
+    existed_at_ = std::max(revision, lease_ ? client::revision_of(*lease_.object()) : existed_at_);
+    co_return revision < std::exchange(node_revision_, revision);
+  }
+  if (node.error().code != Code::not_found) co_return false;
+  // Elsewhere, deleting a Node gives its name to another machine.
+  if (options_.node_labels.contains(wellknown::kLocalCluster)) co_return true;
+  if (existed_at_ == 0) co_return false;
+  // A Node that was deleted is in the cluster's history; one that a restore has lost is not.
+  api::ListOptions earlier;
+  earlier.field_selector = "metadata.name=" + key_.name;
+  earlier.resource_version = std::to_string(existed_at_);
+  earlier.resource_version_match = "Exact";
+  const auto list = co_await nodes_.list(key_.ns, earlier);
+  if (!list) co_return list.error().code == Code::expired;
+  if (list->items.empty()) co_return true;
+  log::warn("kubelet", "the Node was deleted; restart skiff to register it again");
+  existed_at_ = 0;
+  co_return false;
+}
+
+Task<void> NodeReporter::run(std::function<void()> on_registered) {
   for (;;) {
     co_await renew_lease();
     const auto node = co_await nodes_.get(key_);
-    // Elsewhere, deleting a Node gives its name to another machine.
-    if (!node && node.error().code == Code::not_found &&
-        options_.node_labels.contains(wellknown::kLocalCluster)) {
+    const bool lost = co_await needs_registration(node);
+    if (lost) {
+      log::info("kubelet", "the Node is missing or was reverted; registering it again");
       co_await register_node();
+      on_registered();
       outdated_ = true;
     }
     const bool due = outdated_ || env_.clock->now() - status_written_ >= kStatusInterval ||

@@ -45,8 +45,9 @@ class NodeReporter {
   // work on a full disk or without the API server.
   Task<void> try_report();
   // Renews the Lease every 10 s (KEP-589). Writes a changed status every 5 minutes, and sooner
-  // after a failure or if the node was marked as Unknown. Runs until cancelled.
-  Task<void> run();
+  // after a failure or if the node was marked as Unknown. Registers the Node again if a restore
+  // has removed or reverted it, and then calls `on_registered`. Runs until cancelled.
+  Task<void> run(std::function<void()> on_registered);
   // allocatable as text, for the downward API.
   const std::map<std::string, std::string>& allocatable() const noexcept { return allocatable_; }
   // Sets the kubelet's part of the Ready condition: false while the pod network is not ready, and
@@ -70,6 +71,7 @@ class NodeReporter {
   Document<corev1::Node> make_node() const;
   Task<Result<void>> write_status();
   Task<void> renew_lease();
+  Task<bool> needs_registration(Result<Ptr<corev1::Node>> node);
 
   Env env_;
   client::Resource<corev1::Node> nodes_;
@@ -89,6 +91,8 @@ class NodeReporter {
   std::string not_ready_message_;
   const std::set<std::string>* pressures_ = nullptr;
   Ptr<api::coordinationv1::Lease> lease_;  // as last written; null if unknown
+  std::int64_t node_revision_ = 0;         // of the Node as last read
+  std::int64_t existed_at_ = 0;  // a recent revision at which it existed; 0 once it is deleted
   TimePoint status_written_{};
 };
 

@@ -52,19 +52,22 @@ StatusWriter::StatusWriter(Env env, client::Client& client)
     : env_(env), client_(client), changed_(env.executor) {}
 
 // Returns true if writing `status` would be a no-op. A cached pod older than our last write proves
-// nothing; a newer one may show that another client changed the status.
+// nothing; a newer one may show that another client changed the status. So may one that is
+// older again, after a restore.
 bool StatusWriter::is_no_op(const PodPtr& pod, const StatusPatch& status) const {
   const auto last = last_.find(pod->uid());
   if (last == last_.end()) return covers(pod->status().json(), status.json());
   const Written& written = last->second;
   const bool same = written.status == status;
-  if (client::revision_of(*pod.object()) < written.revision) return same;
+  if (written.seen < written.revision) return same;
   return covers(pod->status().json(), status.json()) || (same && !written.accepted);
 }
 
 void StatusWriter::set(PodPtr pod, StatusPatch status) {
   const std::string& uid = pod->uid();
   if (static_callback_ && is_static_uid(uid)) return static_callback_(*pod, std::move(status));
+  if (const auto last = last_.find(uid); last != last_.end())
+    last->second.seen = std::max(last->second.seen, client::revision_of(*pod.object()));
   if (is_no_op(pod, status)) {
     pending_.erase(uid);
     return;

@@ -35,7 +35,8 @@ class StatusWriter {
   struct Written {
     StatusPatch status;
     std::int64_t revision = 0;
-    bool accepted = true;  // the API server stored all of it
+    std::int64_t seen = 0;  // the highest revision of the cached pod
+    bool accepted = true;   // the API server stored all of it
   };
   bool is_no_op(const PodPtr& pod, const StatusPatch& status) const;
   static client::Write patch(corev1::Pod pod, StatusPatch status);

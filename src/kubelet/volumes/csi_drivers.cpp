@@ -87,6 +87,7 @@ Task<Result<void>> CsiDrivers::add(std::string name, std::string socket) {
     unpublished_[name] = info;
   }
   drivers_[name] = driver;
+  node_infos_[name] = info;
   changed_.notify_all();
   log::info("kubelet", "CSI driver registered", {{"driver", name}, {"socket", socket}});
   co_return Result<void>();
@@ -110,6 +111,7 @@ Task<void> CsiDrivers::retry_publication() {
 
 Task<Result<void>> CsiDrivers::remove(std::string name) {
   unpublished_.erase(name);
+  node_infos_.erase(name);
   if (drivers_.erase(name) == 0) co_return Result<void>();
   log::info("kubelet", "CSI driver unregistered", {{"driver", name}});
   co_return co_await update_csi_node(name, nullptr);

@@ -40,6 +40,11 @@ class CsiDrivers {
   Task<void> update_allocatable(std::string name);
   Task<Result<void>> add(std::string name, std::string socket);
   Task<Result<void>> remove(std::string name);
+  // Makes run() publish all drivers, for a Node that was registered again.
+  void publish_again() {
+    unpublished_ = node_infos_;
+    changed_.notify_all();
+  }
   // Fails with unavailable if the driver is not registered.
   Result<std::shared_ptr<CsiDriver>> find(const std::string& name) const;
 
@@ -54,6 +59,7 @@ class CsiDrivers {
   client::Client& client_;
   const Options& options_;
   std::map<std::string, std::shared_ptr<CsiDriver>> drivers_;
+  std::map<std::string, CsiNodeInfo> node_infos_;   // of `drivers_`
   std::map<std::string, CsiNodeInfo> unpublished_;  // registered while no server was reachable
   client::Informer informer_;
   client::TypedInformer<api::storagev1::CSIDriver> csi_driver_objects_{informer_};
