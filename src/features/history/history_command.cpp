@@ -185,7 +185,8 @@ Result<void> check_undo_flags(const cli::Flags& flags, const UndoOptions& option
 }
 
 Error nothing_found(const Session& s, const NamedResource& named, std::int64_t compacted) {
-  const std::string retained = "revision " + std::to_string(compacted) + " onward";
+  const std::string retained =
+      "revision " + std::to_string(compacted) + " onward" + missing_history_note(compacted);
   if (named.resource == nullptr) {
     const std::string scope = s.request.all_namespaces ? "the cluster" : "namespace " + s.ns;
     return {Code::not_found, "nothing changed in " + scope + " from " + retained};
@@ -196,8 +197,7 @@ Error nothing_found(const Session& s, const NamedResource& named, std::int64_t c
   }
   const std::string where = named.resource->namespaced ? " in namespace " + s.ns : "";
   return {Code::not_found, display_name(*named.resource, named.name) + " does not exist" + where +
-                               ", and has no history from " + retained +
-                               " (older revisions are compacted)"};
+                               ", and has no history from " + retained};
 }
 
 }  // namespace

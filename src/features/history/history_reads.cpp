@@ -1,5 +1,7 @@
 #include "history_reads.hpp"
 
+#include <fmt/format.h>
+
 #include "skiff/api/view.hpp"
 #include "skiff/base/seconds.hpp"
 
@@ -120,6 +122,15 @@ Task<Result<std::int64_t>> visit_history(Session* s, NamedResource named,
     page.until = h.complete_after;
     page.after = std::max<std::int64_t>(page.until - kRevisionsPerPage, 0);
   }
+}
+
+std::string missing_history_note(std::int64_t compacted) {
+  if (compacted <= 1) return "";
+  return fmt::format(
+      "; the history before revision {} is not available: the server discards changes that are "
+      "older than --history, that precede a restore, or that exceed --history-bytes, which writes "
+      "in any namespace use up",
+      compacted);
 }
 
 Result<TimeSpan> parse_past_time(std::string_view flag, const std::string& text, WallTime now) {

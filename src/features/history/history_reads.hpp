@@ -41,6 +41,10 @@ Task<Result<History>> fetch_history(Session* session, NamedResource named, Histo
 Task<Result<std::int64_t>> visit_history(Session* session, NamedResource named,
                                          std::function<bool(const Change&)> visit);
 
+// Says that the history up to revision `compacted` is gone, and why, as a clause that starts with
+// "; ". Empty if the history is complete.
+std::string missing_history_note(std::int64_t compacted);
+
 // Times from `first` to `last`, inclusive.
 struct TimeSpan {
   WallTime first;

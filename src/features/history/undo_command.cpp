@@ -22,9 +22,8 @@ using api::ObjectView;
 using api::Value;
 
 std::string compacted_message(std::int64_t revision, std::int64_t compacted) {
-  return "revision " + std::to_string(revision) + " has been compacted: the oldest that can be " +
-         "restored is " + std::to_string(compacted) +
-         " (raise --history and --history-bytes on the server to retain more)";
+  return "revision " + std::to_string(revision) + " has been compacted" +
+         missing_history_note(compacted);
 }
 
 // Explains a 410 response to a read at `revision`.

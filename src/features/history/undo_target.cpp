@@ -1,5 +1,7 @@
 #include "undo_target.hpp"
 
+#include <fmt/format.h>
+
 #include "restore.hpp"
 #include "skiff/api/view.hpp"
 #include "skiff/base/seconds.hpp"
@@ -65,18 +67,18 @@ Result<Change> change_to_revert(const NamedResource& named, const History& h, st
   Changes changes = h.changes;
   for (std::int64_t step = 1;; ++step) {
     const Change* c = last_effective_change(changes);
+    const std::string note = c == nullptr ? missing_history_note(h.compacted) : "";
     if (step > 1 && (c == nullptr || c->verb == "created")) {
-      return bad_request(name + " can go back only as far as --steps " + std::to_string(step - 1));
+      return bad_request(
+          fmt::format("{} can go back only as far as --steps {}{}", name, step - 1, note));
     }
-    const std::string oldest = std::to_string(h.complete_after);
     if (h.changes.empty()) {
-      return bad_request("nothing to undo: " + name +
-                         " does not exist and has no history from revision " + oldest +
-                         " onward (older revisions are compacted)");
+      return bad_request(fmt::format("{}: {} does not exist and has no history{}",
+                                     note.empty() ? "nothing to undo" : "cannot undo", name, note));
     }
     if (c == nullptr) {
-      return bad_request("nothing to undo: " + name + " is as it was at revision " + oldest +
-                         ", where its history begins");
+      return bad_request(fmt::format("cannot undo: {} has not changed since revision {}{}", name,
+                                     h.complete_after, note));
     }
     if (c->verb == "created") return creation_error(named, up_to(changes, c->revision));
     if (step == steps) return *c;
@@ -109,7 +111,8 @@ Task<Result<RevisionAtTime>> revision_at_time(Session* s, NamedResource named, W
   const bool whole_namespace = named.resource == nullptr;
   const std::string name =
       whole_namespace ? "namespace " + s->ns : display_name(*named.resource, named.name);
-  if (!next && !last) co_return bad_request(name + " has no retained changes");
+  if (!next && !last)
+    co_return bad_request(name + " has no retained changes" + missing_history_note(compacted));
   if (next && next->verb == "created" &&
       (!whole_namespace || next->resource->is("", "namespaces"))) {
     co_return bad_request(name + " did not exist at " + format_time(time));
