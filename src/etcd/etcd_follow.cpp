@@ -94,7 +94,7 @@ void EtcdLog::remember_newest(const std::vector<store::Record>& state) {
 Error EtcdLog::mark_replaced(const std::string& cause) {
   replaced_ = Error{Code::unavailable, "etcd at " + gateway_.endpoint() +
                                            " was replaced or restored from a backup (" + cause +
-                                           "); restart skiff to load its current state"};
+                                           "); restart skiff to load its current state, on the agents too"};
   return *replaced_;
 }
 

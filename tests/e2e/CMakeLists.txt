@@ -31,7 +31,7 @@ set_tests_properties(e2e.kubectl_verbs_1.30 PROPERTIES LABELS e2e SKIP_RETURN_CO
 
 # These use less than 40% of a CPU: they wait for timeouts, leases and back-offs.
 set(waiting agents cluster_pods failover faults_agent host_firewalls install measured_health offline plugins
-    rollback_without_quorum shop undo_volumes up)
+    recovery rollback_without_quorum shop undo_volumes up)
 list(TRANSFORM waiting PREPEND e2e.)
 skiff_assign_test_slots(${waiting})
 # The longest start early, so that none runs alone at the end.
