@@ -92,9 +92,9 @@ void EtcdLog::remember_newest(const std::vector<store::Record>& state) {
 
 // This server's in-memory state has diverged irrecoverably from etcd.
 Error EtcdLog::mark_replaced(const std::string& cause) {
-  replaced_ = Error{Code::unavailable, "etcd at " + gateway_.endpoint() +
-                                           " was replaced or restored from a backup (" + cause +
-                                           "); restart skiff to load its current state, on the agents too"};
+  replaced_ = Error{Code::unavailable,
+                    "etcd at " + gateway_.endpoint() + " was replaced or restored from a backup (" +
+                        cause + "); restart skiff to load its current state, on the agents too"};
   return *replaced_;
 }
 

@@ -26,4 +26,14 @@ Result<void> check_port_of_new_server(const process::ServerOptions& options) {
                                    "; stop the other program, or use --https-port"};
 }
 
+Result<void> check_cluster_range(const netlink::Ranges& cluster) {
+  for (const netlink::Prefix& range : cluster.list) {
+    const bool v6 = range.address.v6;
+    if (range.length >= 8 && range.length <= (v6 ? 126 : 30)) continue;
+    return bad_request("--cluster-cidr " + range.to_string() + ": expected a prefix from /8 to " +
+                       (v6 ? "/126, such as fd00:42::/56" : "/30, such as 10.42.0.0/16"));
+  }
+  return {};
+}
+
 }  // namespace skiff::server

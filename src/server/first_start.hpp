@@ -2,6 +2,7 @@
 // commands act on it.
 #pragma once
 
+#include "skiff/linux/ranges.hpp"
 #include "skiff/process/options.hpp"
 
 namespace skiff::server {
@@ -9,5 +10,7 @@ namespace skiff::server {
 // Fails with conflict if the data directory holds no node yet and the API server's port is in use.
 // Leaves other errors to the real listener.
 Result<void> check_port_of_new_server(const process::ServerOptions& options);
+// Fails with bad_request if a range of --cluster-cidr is too large or too small for a pod network.
+Result<void> check_cluster_range(const netlink::Ranges& cluster);
 
 }  // namespace skiff::server

@@ -116,7 +116,7 @@ class Server {
     SKIFF_CO_TRY(addresses_.service, Ranges::parse(options_.service_cidr));
     if (agent::uses_ipv6(options_) && options_.bind_address == "0.0.0.0")
       options_.bind_address = "::";
-    SKIFF_CO_CHECK(check_cluster_range());
+    if (runs_network()) SKIFF_CO_CHECK(check_cluster_range(addresses_.cluster));
     SKIFF_CO_CHECK(agent::check_cidrs_of_new_cluster(options_));
     choose_node_ip();
     process::exempt_cluster_from_proxy(options_);
@@ -195,16 +195,6 @@ class Server {
 
   bool runs_network() const {
     return !options_.disabled("network") && !options_.disabled("kubelet");
-  }
-
-  Result<void> check_cluster_range() const {
-    for (const Prefix& range : addresses_.cluster.list) {
-      const bool v6 = range.address.v6;
-      if ((range.length >= 8 && range.length <= (v6 ? 126 : 30)) || !runs_network()) continue;
-      return bad_request("--cluster-cidr " + range.to_string() + ": expected a prefix from /8 to " +
-                         (v6 ? "/126, such as fd00:42::/56" : "/30, such as 10.42.0.0/16"));
-    }
-    return {};
   }
 
   Result<void> listen() {
