@@ -202,8 +202,7 @@ def interrupted_upgrades_roll_back_at_the_next_start():
     wait_for("the same pod", lambda: running() == pod)
 
 
-def an_upgrade_that_has_started_is_kept_without_its_installer():
-    newest = another_version("newest")
+def upgrade_and_kill_the_installer(version):
     skiff(
         "strace",
         "-o",
@@ -212,11 +211,30 @@ def an_upgrade_that_has_started_is_kept_without_its_installer():
         "trace=connect",
         "-e",
         "inject=connect:signal=KILL",
-        newest,
+        another_version(version),
         "install",
         ok=False,
     )
     wait_for("the confirmation", (data / "before-upgrade/confirmed").exists)
+
+
+def a_rollback_expires_the_revisions_of_the_new_version():
+    def watch(revision):
+        return kubectl("get", "--raw", f"/api/v1/configmaps?watch=1&timeoutSeconds=1&resourceVersion={revision}").stdout
+
+    history = kubectl("get", "--raw", "/skiff/v1/history?resource=configmaps&namespace=default").stdout
+    check('"verb":"created"' in history, "rollbacks of versions that wrote nothing have dropped the history")
+    upgrade_and_kill_the_installer("serving")
+    lost = int(kubectl("create", "configmap", "lost", "-o", "jsonpath={.metadata.resourceVersion}").stdout)
+    (data / "before-upgrade/confirmed").rename(data / "before-upgrade/pending")  # the first step of a rollback
+    for _ in range(2):
+        subprocess.run(["systemctl", "restart", "skiff"], check=True)
+        wait_for("the rollback", lambda: "NotFound" in kubectl("get", "configmap", "lost").stderr)
+        check('"code":410' in watch(lost), "a watch resumes from a revision that was rolled back")
+
+
+def an_upgrade_that_has_started_is_kept_without_its_installer():
+    upgrade_and_kill_the_installer("newest")
     kubectl("create", "configmap", "later")
     subprocess.run(["systemctl", "restart", "skiff"], check=True)
     wait_for("the later write", lambda: kubectl("get", "configmap", "later").returncode == 0)
@@ -300,6 +318,7 @@ STEPS = [
     a_repeated_upgrade_keeps_the_previous_release,
     failed_upgrades_roll_back,
     interrupted_upgrades_roll_back_at_the_next_start,
+    a_rollback_expires_the_revisions_of_the_new_version,
     an_upgrade_that_has_started_is_kept_without_its_installer,
     nothing_is_left,
     an_upgrade_keeps_an_agent_an_agent,
