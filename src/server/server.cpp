@@ -10,6 +10,7 @@
 #include "network_warnings.hpp"
 #include "registry_options.hpp"
 #include "skiff/agent/addresses.hpp"
+#include "skiff/agent/node_runtime.hpp"
 #include "skiff/agent/worker.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/base/files.hpp"
@@ -80,16 +81,25 @@ class Server {
                 {{"server", server_url()}, {"kubeconfig", options_.kubeconfig()}});
       loop_latency_.emplace(metrics_);  // excludes the slow iterations during startup
       while (!stop_requested_) co_await stop_signal_.wait();
-      log::info("server", "stopping; pods keep running");
+      if (!membership_->was_removed()) log::info("server", "stopping; pods keep running");
       if (address_lost_) *exit_code = process::kRestartExitCode;
       if (version_unsupported_) *exit_code = 1;
     }
     shutdown_timer_.cancel();  // pods have their own grace periods
     supervision_.stop_restarting();
-    if (worker_) co_await worker_->kill_pods_on_host_shutdown();
+    const bool removed = membership_ && membership_->was_removed();
+    if (worker_ && removed) co_await worker_->kill_pods();
+    if (worker_ && !removed) co_await worker_->kill_pods_on_host_shutdown();
     start_shutdown_timer();
     co_await stop();
     shutdown_timer_.cancel();
+    if (!membership_ || !membership_->was_removed()) co_return;
+    // The cluster replaces these pods, and no kubelet will run here to learn of it.
+    auto removing = agent::remove_all_pods(env_, options_.data_dir);
+    const Result<void> done = co_await std::move(removing);
+    if (done) co_return;
+    log::error("server", "failed to remove this server's pods", {{"error", done.error()}});
+    *exit_code = 1;
   }
 
  private:
@@ -107,7 +117,7 @@ class Server {
     SKIFF_CO_TRY(addresses_.service, Ranges::parse(options_.service_cidr));
     if (agent::uses_ipv6(options_) && options_.bind_address == "0.0.0.0")
       options_.bind_address = "::";
-    SKIFF_CO_CHECK(check_cluster_range());
+    if (runs_network()) SKIFF_CO_CHECK(check_cluster_range(addresses_.cluster));
     SKIFF_CO_CHECK(agent::check_cidrs_of_new_cluster(options_));
     choose_node_ip();
     process::exempt_cluster_from_proxy(options_);
@@ -135,7 +145,7 @@ class Server {
     SKIFF_CO_CHECK(co_await open_store());
     if (options_.cluster_reset) co_return Result<void>();
     mux_.explain_unavailability([this] { return membership_->check(); });
-    co_await membership_->wait_for_state(store_.get());
+    SKIFF_CO_CHECK(co_await membership_->wait_for_state(store_.get()));
     SKIFF_CO_CHECK(
         co_await membership::adopt_cluster_version(&clock_, store_.get(), membership_.get()));
     SKIFF_CO_CHECK(co_await membership::select_release(env_, store_.get(), &options_));
@@ -187,16 +197,6 @@ class Server {
 
   bool runs_network() const {
     return !options_.disabled("network") && !options_.disabled("kubelet");
-  }
-
-  Result<void> check_cluster_range() const {
-    for (const Prefix& range : addresses_.cluster.list) {
-      const bool v6 = range.address.v6;
-      if ((range.length >= 8 && range.length <= (v6 ? 126 : 30)) || !runs_network()) continue;
-      return bad_request("--cluster-cidr " + range.to_string() + ": expected a prefix from /8 to " +
-                         (v6 ? "/126, such as fd00:42::/56" : "/30, such as 10.42.0.0/16"));
-    }
-    return {};
   }
 
   Result<void> listen() {

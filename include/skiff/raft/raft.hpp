@@ -257,7 +257,7 @@ class RaftLog : public store::Log {
   // Waits until the standby has nearly caught up, then makes it a voter. Fails with not_found or
   // unavailable.
   //
-  // promote() and remove() fail with conflict, and change nothing, unless a majority of the
+  // promote() and remove() fail with invalid, and change nothing, unless a majority of the
   // resulting voters first acknowledges a new entry.
   virtual Task<Result<void>> promote(Id id) = 0;
   // A leader that is being removed transfers leadership first. Fails with invalid for the last
@@ -267,9 +267,6 @@ class RaftLog : public store::Log {
   // new leader. Fails if it does not take over, or if no leader appears within the election
   // timeout, but at least two and at most five seconds.
   virtual Task<Result<void>> transfer_leadership(Id to) = 0;
-  // Start::reset at run time, after permanent quorum loss. Commits all local entries. Fails with
-  // conflict while there is a leader.
-  virtual Task<Result<void>> force_new_cluster() = 0;
 
   // Waits for the next change of leader, membership or health.
   virtual Task<void> status_changed() = 0;

@@ -26,6 +26,9 @@ struct SnapshotSchedulerOptions {
   std::function<Result<void>(const std::string& snapshot, const std::string& encrypted)> encrypt;
   std::string owner;              // SnapshotName::owner of encrypted snapshots
   store::EncryptorPtr encryptor;  // verifies snapshots; may be null
+  // Store::barrier(), if set. It precedes each retained snapshot, because a restore takes the
+  // newest file for the newest state.
+  std::function<Task<Result<store::Revision>>()> barrier;
 };
 
 // Takes a server's snapshots, one at a time, into files named by their time (snapshot_names.hpp).
@@ -53,6 +56,7 @@ class SnapshotScheduler {
   Task<Result<store::SnapshotInfo>> take_snapshot(std::string path, bool kept);
   Task<Result<store::SnapshotInfo>> take_exclusively(bool temporary);
   Task<Result<std::vector<std::string>>> list_directory();
+  Task<Result<void>> catch_up();
   std::string path_of(const SnapshotName& name) const;
   Task<Duration> initial_delay();
 

@@ -71,7 +71,11 @@ Task<Result<SnapshotInfo>> save_online(Env env, SnapshotArguments arguments) {
   SKIFF_CO_TRY(const auto stream, co_await client->stream(std::move(request)));
   if (stream->status() != 200) {
     SKIFF_CO_TRY(const std::string text, co_await stream->read_all(1U << 20U));
-    co_return client::error_from_response(stream->status(), text);
+    const Error error = client::error_from_response(stream->status(), text);
+    if (error.code != Code::unavailable) co_return error;
+    // For the caller, unavailable means that the server is stopped.
+    co_return Error{Code::conflict,
+                    error.message + "; use another server, or stop this one to save its own copy"};
   }
   files::AtomicFile file(arguments.path);
   SKIFF_CO_CHECK(file.open());
@@ -107,6 +111,7 @@ Result<void> apply_raft_log(ClusterState& state, const std::string& data_dir,
                             const store::Encryptor* encryptor) {
   SKIFF_TRY(const auto records,
             raft::read_unapplied_records(data_dir + "/raft", state.revision, encryptor));
+  std::fputs("warning: this server is stopped; other servers may have newer writes\n", stderr);
   std::map<std::string, store::Record> latest;
   for (const store::Record& record : records) {
     latest.insert_or_assign(record.item->key, record);
@@ -269,16 +274,16 @@ void print_list(const Value& items, const cli::OutputFlag& output) {
   std::size_t width = 30;
   for (const Value& i : items.items()) width = std::max(width, i["file"].as_string().size());
   const int w = static_cast<int>(width);
-  std::printf("%-*s %-12s %-21s %-8s %-10s %s\n", w, "FILE", "REVISION", "TIME", "KEYS", "BYTES",
+  std::printf("%-*s %-16s %-21s %-8s %-10s %s\n", w, "FILE", "REVISION", "TIME", "KEYS", "BYTES",
               "VERIFIED");
   for (const Value& i : items.items()) {
     const std::string& file = i["file"].as_string();
     if (const Value* problem = i.find("problem")) {
-      std::printf("%-*s %-54s no: %s\n", w, file.c_str(), "", problem->as_string().c_str());
+      std::printf("%-*s %-58s no: %s\n", w, file.c_str(), "", problem->as_string().c_str());
       continue;
     }
     const std::string keys = i.has("keys") ? std::to_string(i["keys"].as_int()) : "-";
-    std::printf("%-*s %-12lld %-21s %-8s %-10lld %s\n", w, file.c_str(),
+    std::printf("%-*s %-16lld %-21s %-8s %-10lld %s\n", w, file.c_str(),
                 static_cast<long long>(i["revision"].as_int()), i["time"].as_string().c_str(),
                 keys.c_str(), static_cast<long long>(i["bytes"].as_int()),
                 i["whole"].as_bool() ? "yes" : "encrypted");

@@ -5,6 +5,7 @@
 #include <fstream>
 
 #include "restore.hpp"
+#include "skiff/store/history_fork.hpp"
 #include "snapshot.hpp"
 
 namespace skiff::backup::snapshot_scheduler_test {
@@ -237,7 +238,7 @@ TEST_CASE("a restored database continues above all known revisions") {
   CHECK(b.put("/new") > 1000);
 }
 
-TEST_CASE("restoring over a database that is older than the snapshot skips revisions") {
+TEST_CASE("each restore of a snapshot skips the revisions of the earlier ones") {
   Fixture b;
   store::SqliteOptions sqlite;
   sqlite.path = b.directory.string() + "/state.db";
@@ -251,7 +252,49 @@ TEST_CASE("restoring over a database that is older than the snapshot skips revis
   REQUIRE(b.run(restore_snapshot(b.env, request)).has_value());
   const auto restored = b.run(read_database(b.env, sqlite));
   REQUIRE(restored.has_value());
-  CHECK(restored->revision > state.revision + kRevisionBump);
+  CHECK(restored->revision > state.revision + 1'000'000'000);
+  b.advance(1min);
+  SECTION("over a database that the cluster has left behind") {}
+  SECTION("without a database") {
+    REQUIRE(move_to_backup(sqlite.path, b.clock.wall()).has_value());
+  }
+  REQUIRE(b.run(restore_snapshot(b.env, request)).has_value());
+  CHECK(b.run(read_database(b.env, sqlite)).value().revision > restored->revision + 10'000'000);
+}
+
+TEST_CASE("forks of one state differ, also with a clock that is behind") {
+  for (const WallTime now : {WallTime(1min), WallTime(24h * 365 * 60)}) {
+    for (const store::Revision known : {59'999'999L, 4'000'000'000'000'000L}) {
+      const store::Revision first = store::revision_after_fork(known, now);
+      CHECK(first > known + 1'000'000'000);
+      CHECK(store::revision_after_fork(known, now + 1s) >= first + 1'000'000);
+    }
+  }
+}
+
+Task<Result<store::Revision>> barrier_unless(const bool* cut_off) {
+  if (*cut_off) co_return unavailable("no quorum");
+  co_return store::Revision{1};
+}
+
+TEST_CASE("the schedule of a server that is cut off fails until it is back") {
+  Fixture b;
+  b.open(store::make_memory_log());
+  bool cut_off = false;
+  SnapshotSchedulerOptions options = b.options(1h, 5);
+  options.barrier = [&] { return barrier_unless(&cut_off); };
+  SnapshotScheduler scheduler(b.env, options, b.saving(), [&] { return b.store->revision(); });
+  b.group.spawn("snapshots", scheduler.run());
+  b.advance(1min);
+  SECTION("with changes") { b.put("/a"); }
+  SECTION("without changes") {}
+  cut_off = true;
+  for (int i = 0; i < 100; ++i) b.advance(1min);
+  CHECK(b.kept().size() == 1);
+  CHECK(scheduler.failure() == "this server's copy may be out of date: no quorum");
+  cut_off = false;
+  b.advance(11min);
+  CHECK(scheduler.failure().empty());
 }
 
 TEST_CASE("an existing snapshot directory keeps its mode") {
