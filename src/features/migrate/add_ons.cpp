@@ -60,11 +60,12 @@ bool needs_traefik(const Object& object) {
 }
 
 // Traefik also serves the Ingresses that have no class, such as those that are older than it.
-void set_traefik_class(Object& object) {
+void set_traefik_class(Object& object, std::vector<std::string>& changed) {
   using api::networkingv1::Ingress;
   if (object.is<Ingress>() && Ingress(object.document).spec().ingress_class_name().empty() &&
       !object.view().annotations().contains("kubernetes.io/ingress.class")) {
     api::edit<Ingress>(object.document).spec().set_ingress_class_name("traefik");
+    changed.push_back(object.to_string());
   }
 }
 
@@ -194,7 +195,7 @@ AddOns remove_add_ons(std::vector<Object>& objects) {
   for (Object& object : objects) {
     const std::string addon = addon_of(object);
     out.deployed.insert(addon);
-    if (removes_traefik) set_traefik_class(object);
+    if (removes_traefik) set_traefik_class(object, out.given_traefik_class);
     out.has_custom_dns |= is_named(object, "configmaps", "coredns-custom");
     if (is_always_kept(object)) continue;
     const bool replaced = std::ranges::count(kReplacedAddons, addon) != 0 ||

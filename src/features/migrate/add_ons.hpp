@@ -11,8 +11,8 @@ namespace skiff::migrate {
 
 struct AddOns {
   std::vector<std::string> removed;  // the workloads, Services and charts among the removed objects
-  std::set<std::string>
-      deployed;  // the names of the manifests that have objects, such as "coredns"
+  std::set<std::string> deployed;    // the manifests that have objects, such as "coredns"
+  std::vector<std::string> given_traefik_class;  // the Ingresses that had no class
   // Why k3s' Traefik stays, as a Helm release; "" if it does not.
   std::string traefik_kept_for;
   bool has_custom_dns = false;

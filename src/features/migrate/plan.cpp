@@ -190,6 +190,8 @@ void plan_volumes(const Request& request, Plan& plan) {
 void plan_add_ons(const Request& request, const K3sDirectory& k3s, Plan& plan) {
   AddOns add_ons = remove_add_ons(plan.objects);
   add_section(plan, "Add-ons that skiff's built-in components replace", std::move(add_ons.removed));
+  add_section(plan, "Ingresses that get the class traefik. Other controllers will ignore them",
+              std::move(add_ons.given_traefik_class));
   // A .skip file keeps k3s from deploying an add-on, as --disable does.
   for (const std::string name : {"coredns", "local-storage", "traefik"}) {
     if (add_ons.deployed.contains(name) || !k3s.has("server/manifests/" + name + ".yaml.skip"))

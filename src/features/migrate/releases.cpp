@@ -7,7 +7,10 @@
 namespace skiff::migrate {
 
 api::NamespacedName chart_of(const Object& object) {
-  return object.applied_for("helm.cattle.io/v1, Kind=HelmChart");
+  api::NamespacedName chart = object.applied_for("helm.cattle.io/v1, Kind=HelmChart");
+  // k3s creates nothing in another namespace. Such an object is a user's, with copied annotations.
+  if (!object.view().ns().empty() && object.view().ns() != chart.ns) return {};
+  return chart;
 }
 
 std::vector<std::string> adopt_releases(std::vector<Object>& objects,

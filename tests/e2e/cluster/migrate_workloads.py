@@ -62,6 +62,7 @@ def insert_chart(namespace, name, condition, **spec):
         "subjects": [{"kind": "ServiceAccount", "name": f"helm-{name}", "namespace": namespace}],
     }
     insert("clusterrolebindings", f"{rbac}/v1", "ClusterRoleBinding", f"helm-{namespace}-{name}", applied, **binding)
+    return applied
 
 
 def insert_claim(key, metadata):
@@ -85,7 +86,12 @@ def populate():
     insert_chart("default", "web", "Complete", chart="web", valuesSecrets=[{"name": "password", "keys": ["password"]}])
     insert_chart("default", "unused", "Failed", chart="a")
     k3s_data.write(k3s / "server/static/charts/a.tgz", "archive")
-    insert_chart("kube-system", "same", "Complete", timeout="5m0s", **STATIC)
+    applied = insert_chart("kube-system", "same", "Complete", timeout="5m0s", **STATIC)
+    insert("configmaps", "v1", "ConfigMap", "default/copied", applied)
+    # The ClusterRoleBinding of this chart would have the same name.
+    insert("namespaces", "v1", "Namespace", "kube", status={"phase": "Active"})
+    finalizer = {"finalizers": ["helmcharts.helm.cattle.io/uninstall"]}
+    insert("helm.cattle.io/helmcharts", "helm.cattle.io/v1", "HelmChart", "kube/system-same", finalizer, spec=STATIC)
     write_chart_manifest("same", timeout="300s", **STATIC)
     insert_chart("kube-system", "edited", "Complete", chart="a", version="1")
     write_chart_manifest("edited", chart="a", version="2")
@@ -136,7 +142,7 @@ def the_dry_run_lists_the_writes():
 
     changes = section("Changes to workloads")
     for line in (
-        "create Job kube-system/helm-install-interrupted\n",
+        "create Job kube-system/helm-install-interrupted, kube/helm-install-system-same\n",
         "replace Job kube-system/helm-install-edited\n",
         "spec.version, status of HelmChart kube-system/edited",
     ):
@@ -144,6 +150,7 @@ def the_dry_run_lists_the_writes():
     check("delete" not in changes and "packaged" not in report, report)
     check("create StorageClass local-path" in section("Other writes"), report)
     check("Ingress default/guarded" in section("Warnings"), report)
+    check("Ingress default/no-class" in section("Ingresses that get the class"), report)
     check("helm-default-web" in section("Permissions") and "kube-system" not in section("Permissions"), report)
 
 
@@ -181,12 +188,18 @@ def a_release_with_claims_is_never_reinstalled():
 def a_binding_stays_as_long_as_its_chart():
     cluster.kubectl("auth", "can-i", "create", "deployments", "--as=system:serviceaccount:default:helm-web")
     cluster.kubectl("delete", "helmchart", "unused", "--timeout=60s")
+    cluster.kubectl("delete", "helmchart", "-n=kube", "system-same", "--timeout=60s")
+    check(is_imported("clusterrolebinding", "helm-kube-system-same"), "another chart has deleted the binding")
     check(not get("clusterrolebinding", "helm-default-unused"), "the binding is left")
 
 
 def dependents_of_dropped_objects_stay():
     for kind, key in ("pvc", "kube-system/owned-claim"), ("configmap", "kube-system/owned-map"):
         check(is_imported(kind, key) and "ownerReferences" not in get(kind, key)["metadata"], key)
+
+
+def a_copy_of_a_generated_object_stays():
+    check(is_imported("configmap", "default/copied"), "it was taken for the chart's")
 
 
 def default_classes_stay_the_default():
@@ -213,6 +226,7 @@ try:
         a_release_with_claims_is_never_reinstalled,
         a_binding_stays_as_long_as_its_chart,
         dependents_of_dropped_objects_stay,
+        a_copy_of_a_generated_object_stays,
         default_classes_stay_the_default,
         an_ingress_without_a_class_is_still_served,
         addons_have_a_status,
