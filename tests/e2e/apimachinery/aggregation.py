@@ -2,6 +2,7 @@
 """API aggregation with a real kubectl: availability; proxied requests, watches and upgrades; merged
 discovery and OpenAPI; namespace deletion."""
 import base64
+import http.client
 import json
 import socket
 import ssl
@@ -149,13 +150,29 @@ def main():
             watch.kill()
             watch.wait()
 
-    def upgrades_are_proxied():
+    def admin_tls():
         user = cluster.json("config", "view", "--raw")["users"][0]["user"]
         for name, field in (("admin.pem", "client-certificate-data"), ("admin-key.pem", "client-key-data")):
             (cluster.data / name).write_bytes(base64.b64decode(user[field]))
         context = ssl._create_unverified_context()
         context.load_cert_chain(cluster.data / "admin.pem", cluster.data / "admin-key.pem")
-        with context.wrap_socket(socket.create_connection(("127.0.0.1", 6443), 10)) as connection:
+        return context
+
+    def redirects_are_refused():
+        status = {"addresses": [{"type": "InternalIP", "address": ADDRESS}]}
+        apply({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "a"}, "status": status})
+        context, statuses = admin_tls(), []
+        for path in f"/apis/{GROUP}/{VERSION}/moved", f"/api/v1/nodes/https:a:{PORT}/proxy/moved":
+            for headers in {}, {"Connection": "Upgrade", "Upgrade": "echo"}:
+                connection = http.client.HTTPSConnection("127.0.0.1", 6443, context=context, timeout=60)
+                connection.request("GET", path, headers=headers)
+                statuses.append(connection.getresponse().status)
+                connection.close()
+        # Web applications behind a proxy subresource need ordinary redirects.
+        check(statuses == [502, 503, 307, 500], f"{statuses}")
+
+    def upgrades_are_proxied():
+        with admin_tls().wrap_socket(socket.create_connection(("127.0.0.1", 6443), 10)) as connection:
             connection.sendall(
                 f"GET /apis/{GROUP}/{VERSION}/namespaces/default/ships/vasa/bridge HTTP/1.1\r\nHost: kubernetes\r\n"
                 "Connection: Upgrade\r\nUpgrade: echo\r\n\r\n".encode()
@@ -207,6 +224,7 @@ def main():
             it_is_available_once_it_answers,
             its_kinds_are_like_all_others,
             watches_are_proxied,
+            redirects_are_refused,
             upgrades_are_proxied,
             namespace_deletion_removes_aggregated_objects,
             owners_and_their_dependents_may_live_on_either_side,

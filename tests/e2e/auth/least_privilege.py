@@ -38,23 +38,62 @@ def main():
             named(name, roleRef={"kind": "ClusterRole", "name": name}, subjects=[{"kind": "User", "name": "jane"}]),
         )
 
-    def mirror_pod_references():
-        for status, fields in (
-            (201, {"volumes": [{"name": "a", "cinder": {"volumeID": "a"}}]}),
-            (403, {"volumes": [{"name": "a", "cinder": {"volumeID": "a", "secretRef": {"name": "a"}}}]}),
-            (403, {"resourceClaims": [{"name": "a", "resourceClaimTemplateName": "a"}]}),
-        ):
-            pod = {
-                "metadata": {"name": "a", "annotations": {"kubernetes.io/config.mirror": "a"}},
-                "spec": {"nodeName": "one", "containers": [{"name": "a", "image": "a"}], **fields},
+    def node_restriction():
+        def as_node(status, method, path, body=None, node="one"):
+            headers = {"Impersonate-User": "system:node:" + node, "Impersonate-Group": "system:nodes"}
+            expect(status, method, path + "?dryRun=All", body, headers=headers)
+
+        def mirror(owners, **spec):
+            return {
+                "metadata": {
+                    "name": "a",
+                    "annotations": {"kubernetes.io/config.mirror": "a"},
+                    "ownerReferences": owners,
+                },
+                "spec": {"nodeName": "one", "containers": [{"name": "a", "image": "a"}], **spec},
             }
-            expect(
-                status,
-                "POST",
-                "/api/v1/namespaces/default/pods?dryRun=All",
-                pod,
-                headers={"Impersonate-User": "system:node:one", "Impersonate-Group": "system:nodes"},
-            )
+
+        pods = "/api/v1/namespaces/default/pods"
+        node = expect(201, "POST", "/api/v1/nodes", named("one"))
+        owner = {"apiVersion": "v1", "kind": "Node", "name": "one", "uid": node["metadata"]["uid"], "controller": True}
+        as_node(403, "POST", pods, mirror([]))
+        for change in {"uid": "a"}, {"controller": False}, {"blockOwnerDeletion": True}, {"apiVersion": "a.io/v1"}:
+            as_node(403, "POST", pods, mirror([owner | change]))
+        as_node(403, "POST", pods, mirror([owner], resourceClaims=[{"name": "a", "resourceClaimTemplateName": "a"}]))
+        for status, volume in (
+            (201, {"cinder": {"volumeID": "a"}}),
+            (201, {"projected": {"sources": [{"downwardAPI": {}}]}}),
+            (403, {"cinder": {"volumeID": "a", "secretRef": {"name": "a"}}}),
+            (403, {"csi": {"driver": "a"}}),
+            (403, {"glusterfs": {"endpoints": "a", "path": "a"}}),
+            (403, {"projected": {"sources": [{}]}}),
+        ):
+            as_node(status, "POST", pods, mirror([owner], volumes=[{"name": "a", **volume}]))
+
+        # The restrictions also hold for what a role grants.
+        role, nodes = {"kind": "ClusterRole", "name": "cluster-admin"}, [{"kind": "Group", "name": "system:nodes"}]
+        expect(201, "POST", RBAC + "/clusterrolebindings", named("nodes", roleRef=role, subjects=nodes))
+        expect(201, "POST", pods, mirror([]))
+        as_node(201, "POST", pods + "/a/eviction", named("a"))
+        as_node(403, "POST", pods + "/a/eviction", named("a"), node="two")
+        as_node(403, "DELETE", pods + "/a", node="")
+        pod = expect(200, "GET", pods + "/a")
+        del pod["metadata"]["resourceVersion"]
+        pod["spec"]["containers"][0]["image"] = "b"
+        as_node(403, "PUT", pods + "/a", pod)
+        leases = "/apis/coordination.k8s.io/v1/namespaces/{}/leases"
+        as_node(403, "POST", leases.format("default"), named("one"))
+        pool = {"name": "a", "generation": 1, "resourceSliceCount": 1}
+        for path, spec in (
+            (leases.format("kube-node-lease"), {}),
+            ("/apis/storage.k8s.io/v1/csinodes", {"drivers": []}),
+            ("/apis/resource.k8s.io/v1/resourceslices", {"nodeName": "one", "driver": "a.io", "pool": pool}),
+        ):
+            expect(201, "POST", path, named("one", spec=spec))
+            as_node(200, "DELETE", path + "/one")
+            as_node(403, "DELETE", path + "/one", node="two")
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1"}}}
+        as_node(403, "POST", "/api/v1/namespaces/default/persistentvolumeclaims", named("a", spec=claim))
 
     def csr_conditions_require_sign():
         pem = subprocess.run(
@@ -125,7 +164,7 @@ def main():
         "least_privilege",
         [
             cluster.start,
-            mirror_pod_references,
+            node_restriction,
             csr_conditions_require_sign,
             claim_status_requires_the_selected_node,
             encryption_status_omits_the_command,

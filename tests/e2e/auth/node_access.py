@@ -177,6 +177,7 @@ def volume_secrets():
 
 def token_audiences():
     def token(status, pod, *audiences):
+        uid = cluster.expect(200, "GET", f"{CORE}/pods/{pod}")["metadata"]["uid"]
         as_node(
             status,
             "POST",
@@ -184,7 +185,7 @@ def token_audiences():
             {
                 "spec": {
                     "audiences": list(audiences),
-                    "boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": pod},
+                    "boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": pod, "uid": uid},
                 }
             },
         )

@@ -62,6 +62,11 @@ class SampleApiServer:
                     return None
                 url = urllib.parse.urlsplit(self.path)
                 body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+                if url.path.endswith("/moved"):
+                    self.send_response(307)
+                    self.send_header("Location", "https://elsewhere.test/")
+                    self.send_header("Content-Length", "0")
+                    return self.end_headers()
                 names = [
                     value
                     for part in (self.connection.getpeercert() or {}).get("subject", ())

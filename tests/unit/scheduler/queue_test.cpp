@@ -44,7 +44,7 @@ TEST_CASE("an unschedulable pod waits for the cluster to change, and for its bac
   f.queue.add_or_update(pod("a"));
   CHECK(f.pop() == "a");
   f.fail("a");
-  f.loop.run(1h);
+  f.loop.run(4min);
   CHECK(f.pop().empty());
   f.queue.move_to_active_or_backoff(cluster_event::all);
   CHECK(f.pop() == "a");  // the back-off is long over
@@ -58,6 +58,15 @@ TEST_CASE("an unschedulable pod waits for the cluster to change, and for its bac
     f.loop.run(1ms);
     CHECK(f.pop() == "a");
   }
+}
+
+TEST_CASE("an unschedulable pod is retried after five minutes without an event") {
+  Fixture f;
+  f.queue.add_or_update(pod("a"));
+  f.pop();
+  f.fail("a");
+  f.loop.run(5min);
+  CHECK(f.pop() == "a");
 }
 
 TEST_CASE("a transient error needs only the back-off") {

@@ -86,8 +86,8 @@ TEST_CASE("an unschedulable pod is reported once and bound when a node is added"
   CHECK(f.events("FailedScheduling", &message) == 1);
   CHECK(message == "no nodes available to schedule pods");
   const auto writes = f.api.writes;
-  f.loop.run(1h);
-  CHECK(f.api.writes == writes);  // without changes there are no retries or writes
+  f.loop.run(4min);
+  CHECK(f.api.writes == writes);  // nothing has changed, and no periodic retry is due
 
   f.add_node("n1");
   f.loop.run(1ms);
@@ -318,6 +318,36 @@ TEST_CASE("no node is selected for a static volume that is being deleted") {
   f.loop.run(5s);
   const auto object = f.api.find(claim);
   CHECK(object->annotations()["volume.kubernetes.io/selected-node"].as_string().empty());
+}
+
+TEST_CASE("a node is selected once each PVC has a matching static volume of its own") {
+  Fixture f;
+  const auto add = [&](const client::Ref& at, const std::string& text) {
+    REQUIRE(f.api.create_now(at, api::parse_yaml(text).value()).has_value());
+  };
+  const client::Ref volumes = client::resources::kPersistentVolumes;
+  const client::Ref claims = client::resources::kPersistentVolumeClaims;
+  add({"storage.k8s.io", "v1", "storageclasses"},
+      "{metadata: {name: s}, provisioner: kubernetes.io/no-provisioner, volumeBindingMode: "
+      "WaitForFirstConsumer}");
+  for (const std::string name : {"c", "d"}) {
+    const std::string object = "{metadata: {name: " + name + "}, spec: {storageClassName: s";
+    add(volumes, object + "}}");
+    add(claims.in("a"), object + ", selector: {matchLabels: {disk: fast}}}}");
+  }
+  f.add_node("n1");
+  f.add_pod("p",
+            "{volumes: [{name: c, persistentVolumeClaim: {claimName: c}},"
+            " {name: d, persistentVolumeClaim: {claimName: d}}]}");
+  f.start();
+  for (const auto& [volume, node] : {std::pair("c", ""), {"d", "n1"}}) {
+    f.loop.run(15s);
+    const api::Value label = api::parse_yaml("metadata: {labels: {disk: fast}}").value();
+    REQUIRE(f.api.patch_now(volumes.at("", volume), label).has_value());
+    f.loop.run(1s);
+    const auto claim = f.api.find(claims.at("a", "c"));
+    CHECK(claim->annotations()["volume.kubernetes.io/selected-node"].as_string() == node);
+  }
 }
 
 TEST_CASE("a pod keeps its place while its volume is provisioned") {
