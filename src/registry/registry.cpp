@@ -112,7 +112,6 @@ Task<void> expire_events(Core* core) { return core->expiry.run(&core->store); }
 Task<Result<void>> start_shared_tasks_and_bootstrap(Core* core, TaskGroup* group) {
   if (core->options.shared) {
     spawn_restarting(core, group, "registry: services", watch_services);
-    spawn_restarting(core, group, "registry: allocations", repair_allocations);
     spawn_restarting(core, group, "registry: events", adopt_peer_events);
     spawn_restarting(core, group, "registry: overdue events", adopt_overdue_events);
   }
@@ -142,6 +141,7 @@ Task<Result<void>> Registry::start(TaskGroup& group) {
   SKIFF_CO_CHECK(co_await start_shared_tasks_and_bootstrap(s.core.get(), &group));
   spawn_restarting(s.core.get(), &group, "registry: service ranges", watch_ranges);
   spawn_restarting(s.core.get(), &group, "registry: addresses", watch_addresses);
+  spawn_restarting(s.core.get(), &group, "registry: allocations", repair_allocations);
   spawn_restarting(s.core.get(), &group, "event expiry", expire_events);
   spawn_restarting(s.core.get(), &group, "kubernetes service", ensure_kubernetes_service);
   co_return Result<void>();

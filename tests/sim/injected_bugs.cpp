@@ -112,6 +112,17 @@ class BlindForward final : public Wrapper {
   }
 };
 
+class LocalLimits final : public Wrapper {
+ public:
+  using Wrapper::Wrapper;
+  Task<std::vector<Result<Revision>>> forward(std::vector<Op> ops) override {
+    for (Op& op : ops) {
+      if (op.key.starts_with("/skiff/quota-reservations/")) op.value = "{}";
+    }
+    return log_->forward(std::move(ops));
+  }
+};
+
 // A server without a leader acts as one, and commits without a quorum.
 class TwoLeaders final : public Wrapper {
  public:
@@ -226,6 +237,8 @@ std::unique_ptr<Log> inject_bug(InjectedBug bug, std::unique_ptr<Log> log, World
       return std::make_unique<ReuseRevision>(std::move(log));
     case InjectedBug::stale_read:
       return std::make_unique<StaleRead>(std::move(log));
+    case InjectedBug::local_limits:
+      return std::make_unique<LocalLimits>(std::move(log));
     case InjectedBug::blind_forward:
       return std::make_unique<BlindForward>(std::move(log));
     case InjectedBug::two_leaders:

@@ -28,7 +28,7 @@ enum class InjectedBug : std::uint8_t {
   two_leaders,     // a follower commits writes when it cannot reach the leader
   snapshot_hole,   // an installed snapshot lacks a key
   false_bookmark,  // a bookmark runs ahead of the events
-  local_limits,    // an API server behaves as if it were the only one
+  local_limits,    // a follower's quota reservations are empty
   blind_forward,   // a forwarded write loses its precondition
   last
 };

@@ -30,7 +30,7 @@ Result<ItemPtr> find_namespace(Call& call) {
     static const api::Resource* namespaces = api::find_resource("", "v1", "namespaces");
     return errors::not_found(*namespaces, ns);
   }
-  // Otherwise the object could outlive a namespace that another server has just deleted.
+  // Otherwise the object could outlive a namespace that is deleted before the commit.
   call.require_unchanged(*item);
   return item;
 }

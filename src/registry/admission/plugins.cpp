@@ -49,14 +49,6 @@ Result<void> check_namespace_of_new(Call& call, Value& doc, const Value* old) {
   return old ? Result<void>() : check(call, api::object_meta(doc).name());
 }
 
-// The namespace may have been deleted while steps were offloaded. With several servers, the
-// commit checks that.
-template <auto check>
-Result<void> recheck_namespace(Call& call, const AdmissionRequest& request) {
-  const bool creates = request.operation == Operation::create && call.target.subresource.empty();
-  return creates && !call.core.options.shared ? check(call, request.name()) : Result<void>();
-}
-
 // Later plugins, such as RuntimeClass, and webhooks add selectors and tolerations too.
 Result<void> validate_node_selector(Call& call, const AdmissionRequest& request) {
   if (request.operation != Operation::create || !call.target.subresource.empty()) return {};
@@ -106,9 +98,8 @@ Result<void> charge_quota(Call& call, const AdmissionRequest& request) {
 
 constexpr Steps kSteps[] = {
     {Plugin::namespace_lifecycle, any_resource, check_namespace_of_new<require_active_namespace>,
-     recheck_namespace<require_active_namespace>},
-    {Plugin::namespace_exists, any_resource, check_namespace_of_new<require_namespace>,
-     recheck_namespace<require_namespace>},
+     nullptr},
+    {Plugin::namespace_exists, any_resource, check_namespace_of_new<require_namespace>, nullptr},
     {Plugin::limit_pod_hard_anti_affinity_topology, is_pods, limit_anti_affinity, nullptr},
     {Plugin::limit_ranger, has_limit_ranges, apply_limit_ranges, check_resized_limits},
     {Plugin::service_account, is_pods, on_create<apply_service_account>, validate_secrets},

@@ -34,11 +34,10 @@ std::vector<ItemPtr> Core::all(std::string_view group, std::string_view plural,
 }
 
 void Call::require_unchanged(const store::Item& item) const {
-  if (core.options.shared) reservations.require({store::Range::key(item.key), item.modified});
+  reservations.require({store::Range::key(item.key), item.modified});
 }
 
 void Call::require_none(std::string_view plural) const {
-  if (!core.options.shared) return;
   reservations.require({store::Range::prefix(keys::of("", plural, target.ns, "")), 0});
 }
 

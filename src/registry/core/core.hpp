@@ -86,7 +86,7 @@ struct Call {
   Reservations& reservations;
 
   void warn(std::string message) const { context.warn(std::move(message)); }
-  // With several servers, what the write has read here may be outdated. These make its commit
+  // What the write has read may be outdated by the time it is stored. These make its commit
   // conditional: on `item` being the newest version, or on the target's namespace having no object
   // of the core resource `plural`. If that is not so, the write is planned again.
   void require_unchanged(const store::Item& item) const;

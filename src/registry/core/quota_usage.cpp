@@ -47,19 +47,6 @@ Result<void> check_specified(const QuotaRequest& request, const std::string& quo
 
 }  // namespace
 
-void QuotaUsage::Account::reserve(const std::string& key, const ResourceList& amounts) {
-  release(key);
-  api::add(total_reserved, amounts);
-  reserved.emplace(key, amounts);
-}
-
-void QuotaUsage::Account::release(std::string_view key) {
-  const auto at = reserved.find(key);
-  if (at == reserved.end()) return;
-  for (const auto& [name, quantity] : at->second) total_reserved[name] -= quantity;
-  reserved.erase(at);
-}
-
 QuotaUsage::ResourceUsage& QuotaUsage::usage_of(const Core& core, const std::string& ns,
                                                 const api::Resource& resource,
                                                 const std::vector<ItemPtr>& quotas) {
@@ -93,10 +80,10 @@ void QuotaUsage::recount(ResourceUsage& usage, Account* only) {
   }
   for (auto& [name, account] : usage.accounts) {
     if (only != nullptr && only != &account) continue;
-    account.tally = api::QuotaTally(account.tally.spec());
-    if (!account.tally.group_resources().contains(usage.group_resource)) continue;
+    account = api::QuotaTally(account.spec());
+    if (!account.group_resources().contains(usage.group_resource)) continue;
     for (const ItemPtr& item : objects->items) {
-      account.tally.change(usage.group_resource, nullptr, &object_of(item)->root());
+      account.change(usage.group_resource, nullptr, &object_of(item)->root());
     }
   }
 }
@@ -114,9 +101,8 @@ void QuotaUsage::apply_changes(ResourceUsage& usage) {
     const bool erased = event.type == store::Event::Type::erase;
     const ObjectPtr after = erased ? nullptr : object_of(event.item);
     for (auto& [name, account] : usage.accounts) {
-      account.tally.change(usage.group_resource, before ? &before->root() : nullptr,
-                           after ? &after->root() : nullptr);
-      account.release(event.item->key);
+      account.change(usage.group_resource, before ? &before->root() : nullptr,
+                     after ? &after->root() : nullptr);
     }
   }
 }
@@ -128,11 +114,11 @@ void QuotaUsage::update_accounts(ResourceUsage& usage, const std::vector<ItemPtr
     const ObjectPtr quota = object_of(item);
     const Value& spec = corev1::ResourceQuota(quota->root()).spec().json();
     auto at = usage.accounts.find(name);
-    if (at != usage.accounts.end() && at->second.tally.spec() == spec) continue;
-    if (at == usage.accounts.end()) at = usage.accounts.try_emplace(std::string(name)).first;
+    if (at != usage.accounts.end() && at->second.spec() == spec) continue;
+    if (at == usage.accounts.end()) at = usage.accounts.try_emplace(std::string(name), spec).first;
     Account& account = at->second;
-    account.tally = api::QuotaTally(spec);
-    if (account.tally.group_resources().contains(usage.group_resource)) recount(usage, &account);
+    account = api::QuotaTally(spec);
+    if (account.group_resources().contains(usage.group_resource)) recount(usage, &account);
   }
   if (names.size() == usage.accounts.size()) return;
   std::erase_if(usage.accounts, [&](const auto& entry) { return !names.contains(entry.first); });
@@ -142,8 +128,8 @@ Result<void> QuotaUsage::check(const QuotaRequest& request, const std::string& q
                                const Account& account, const ResourceList& requested,
                                ResourceList used) {
   const ResourceList hard =
-      api::amounts_of(corev1::ResourceQuotaSpec(account.tally.spec()).hard().json());
-  api::add(used, account.tally.used());
+      api::amounts_of(corev1::ResourceQuotaSpec(account.spec()).hard().json());
+  api::add(used, account.used());
   ResourceList exceeded;
   for (const auto& [resource, quantity] : requested) {
     if (amount_of(used, resource) + quantity > amount_of(hard, resource))
@@ -167,9 +153,8 @@ QuotaUsage::ExtendedUsage QuotaUsage::extended_usage(const Core& core, const Quo
     return {};
   ExtendedUsage out;
   out.pods = &usage_of(core, request.ns, *api::storage_resource("", "pods"), quotas);
-  if (std::ranges::none_of(out.pods->accounts, [](const auto& entry) {
-        return has_extended(entry.second.tally.used());
-      }))
+  if (std::ranges::none_of(out.pods->accounts,
+                           [](const auto& entry) { return has_extended(entry.second.used()); }))
     return {};
   out.other =
       claim ? out.pods
@@ -202,35 +187,29 @@ ResourceList QuotaUsage::ExtendedUsage::apply(const std::string& quota,
   ResourceList used;
   if (other == nullptr) return used;
   const Account& account = other->accounts.at(quota);
-  for (const auto& [name, ignored] : pods->accounts.at(quota).tally.used()) {
+  for (const auto& [name, ignored] : pods->accounts.at(quota).used()) {
     if (!api::is_extended_quota(name)) continue;
     if (added.contains(name)) requested[name] = added.at(name);
-    used[name] = amount_of(claimed, name) + amount_of(account.tally.used(), name);
+    used[name] = amount_of(claimed, name) + amount_of(account.used(), name);
   }
   return used;
 }
 
 Result<QuotaCharges> QuotaUsage::evaluate(const Core& core, const QuotaRequest& request,
                                           const std::vector<ItemPtr>& quotas,
-                                          const QuotaCharges* in_flight) {
+                                          const QuotaCharges& in_flight) {
   ResourceUsage& usage = usage_of(core, request.ns, request.resource, quotas);
   const ExtendedUsage extended = extended_usage(core, request, quotas);
   QuotaCharges charges;
   for (auto& [name, account] : usage.accounts) {
-    account.tally.release_stuck_pods(core.env.clock->wall());
+    account.release_stuck_pods(core.env.clock->wall());
     if (request.resource.is("", "pods") && request.old == nullptr) {
-      SKIFF_CHECK(check_specified(request, name, account.tally));
+      SKIFF_CHECK(check_specified(request, name, account));
     }
-    ResourceList requested =
-        account.tally.increase(usage.group_resource, request.old, &request.doc);
+    ResourceList requested = account.increase(usage.group_resource, request.old, &request.doc);
     ResourceList used = extended.apply(name, requested);
     if (requested.empty()) continue;
-    if (in_flight == nullptr) {
-      for (auto& [resource, quantity] : used) {
-        quantity += amount_of(extended.other->accounts.at(name).total_reserved, resource);
-      }
-      api::add(used, account.total_reserved);
-    } else if (const auto at = in_flight->find(name); at != in_flight->end()) {
+    if (const auto at = in_flight.find(name); at != in_flight.end()) {
       api::add(used, at->second);
     }
     SKIFF_CHECK(check(request, name, account, requested, std::move(used)));
@@ -242,7 +221,7 @@ Result<QuotaCharges> QuotaUsage::evaluate(const Core& core, const QuotaRequest& 
 Result<void> QuotaUsage::recheck(const Core& core, const QuotaRequest& request,
                                  const QuotaCharges& in_flight) {
   const std::vector<ItemPtr> quotas = core.all("", "resourcequotas", request.ns);
-  if (!quotas.empty()) SKIFF_CHECK(evaluate(core, request, quotas, &in_flight));
+  if (!quotas.empty()) SKIFF_CHECK(evaluate(core, request, quotas, in_flight));
   return {};
 }
 
@@ -266,21 +245,8 @@ Result<void> QuotaUsage::admit(Call& call, const AdmissionRequest& request) {
     return {};
   }
   const QuotaRequest write{resource, ns, *request.object, request.old};
-  SKIFF_TRY(QuotaCharges charges, evaluate(call.core, write, quotas, nullptr));
-  if (charges.empty()) return {};
-  const std::string prefix = keys::of(resource, ns, "");
-  const std::string key = prefix + api::object_meta(write.doc).name();
-  ResourceUsage& usage = usages_.at(prefix);
-  for (const auto& [name, requested] : charges) usage.accounts.at(name).reserve(key, requested);
+  SKIFF_TRY(QuotaCharges charges, evaluate(call.core, write, quotas, {}));
   call.reservations.charge(std::move(charges));
-  // A write that happened is among the changes of the next apply_changes().
-  const auto release = [this, prefix, key] {
-    const auto at = usages_.find(prefix);
-    if (at == usages_.end()) return;
-    for (auto& [name, account] : at->second.accounts) account.release(key);
-  };
-  call.reservations.on_commit(release);
-  call.reservations.on_abort(release);
   return {};
 }
 

@@ -2,7 +2,7 @@
 //
 // The quota's status, written by the controller, lags behind. Exact counts allow concurrent writes
 // (one commit for all pods of a ReplicaSet) without exceeding the quota. Writes in flight are
-// counted in memory; those of other servers are added by write/quota_reservation.hpp.
+// counted by write/quota_reservation.hpp.
 #pragma once
 
 #include <map>
@@ -34,24 +34,16 @@ class QuotaUsage {
  public:
   explicit QuotaUsage(store::Store& store) : store_(store) {}
 
-  // Rejects a write that exceeds a quota; otherwise reserves its usage until the write ends.
+  // Rejects a write that exceeds a quota; otherwise records its charges for the commit.
   // Namespaces without quotas are not tracked.
   Result<void> admit(Call& call, const AdmissionRequest& request);
-  // Checks the write again, against the committed usage plus `in_flight`. Reserves nothing.
+  // Checks the write again, against the committed usage plus `in_flight`.
   Result<void> recheck(const Core& core, const QuotaRequest& request,
                        const QuotaCharges& in_flight);
 
  private:
   // The usage of one quota by one kind.
-  struct Account {
-    api::QuotaTally tally{api::Value()};
-    // Usage reserved for writes that are not yet durable, by object key.
-    std::map<std::string, api::ResourceList, std::less<>> reserved;
-    api::ResourceList total_reserved;
-
-    void reserve(const std::string& key, const api::ResourceList& amounts);
-    void release(std::string_view key);
-  };
+  using Account = api::QuotaTally;
   // One kind of one namespace.
   struct ResourceUsage {
     api::GroupResource group_resource;
@@ -78,11 +70,10 @@ class QuotaUsage {
   };
   ExtendedUsage extended_usage(const Core& core, const QuotaRequest& request,
                                const std::vector<store::ItemPtr>& quotas);
-  // Returns what the write would use. If `in_flight` is null, this server's reservations are
-  // counted.
+  // Returns what the write would use.
   Result<QuotaCharges> evaluate(const Core& core, const QuotaRequest& request,
                                 const std::vector<store::ItemPtr>& quotas,
-                                const QuotaCharges* in_flight);
+                                const QuotaCharges& in_flight);
   void apply_changes(ResourceUsage& usage);
   void recount(ResourceUsage& usage, Account* only);
   static Result<void> check(const QuotaRequest& request, const std::string& quota,

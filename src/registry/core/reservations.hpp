@@ -30,9 +30,9 @@ class Reservations {
   void commit() { run(held_.on_commit); }
   void abort() { run(held_.on_abort); }
   // Whether something has to be done when the outcome of the write is known.
-  bool is_pending() const noexcept { return !held_.on_commit.empty() || !held_.on_abort.empty(); }
-
-  // The rest matters only if other servers share the store (commit.cpp).
+  bool is_pending() const noexcept {
+    return !held_.on_commit.empty() || !held_.on_abort.empty() || !held_.charges.empty();
+  }
 
   // Names of allocations (allocations.hpp) that this write needs, or no longer needs.
   void take(std::string name) { held_.taken.push_back(std::move(name)); }
@@ -42,7 +42,7 @@ class Reservations {
   void charge(QuotaCharges charges) { held_.charges = std::move(charges); }
   const QuotaCharges& charges() const noexcept { return held_.charges; }
   void require(store::Guard guard) { held_.guards.push_back(std::move(guard)); }
-  const std::vector<store::Guard>& guards() const noexcept { return held_.guards; }
+  std::vector<store::Guard> take_guards() noexcept { return std::move(held_.guards); }
 
  private:
   using Callbacks = std::vector<std::function<void()>>;

@@ -184,9 +184,9 @@ Result<std::string> allocate_ip(const ServiceWrite& service, const std::string& 
   }
   call.reservations.on_abort([&allocator, ip] { allocator.release_ip(ip); });
   call.reservations.take("ip/" + ip);
-  // Another server may have just reserved the address by hand.
+  // The address may be reserved by hand before the commit.
   const std::string address_key = keys::of("networking.k8s.io", "ipaddresses", "", ip);
-  if (call.core.options.shared && !call.core.store.get(address_key)) {
+  if (!call.core.store.get(address_key)) {
     call.reservations.require({store::Range::key(address_key), 0});
   }
   return ip;

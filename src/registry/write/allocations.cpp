@@ -52,6 +52,7 @@ void rebuild_allocator(Core& core) {
 }  // namespace
 
 Task<Result<void>> take_allocations(Core* core, std::vector<std::string> taken, std::string owner) {
+  if (!core->options.shared) co_return Result<void>();
   std::vector<store::Op> ops;
   for (const std::string& name : taken) ops.push_back(reserve_op(*core, name, owner));
   const auto results = co_await core->store.commit(std::move(ops));
@@ -82,6 +83,7 @@ void record_taken(Core& core, const std::vector<std::string>& names) {
 }
 
 Task<void> drop_allocations(Core* core, std::vector<std::string> names) {
+  if (!core->options.shared) co_return;
   std::vector<store::Op> ops;
   for (const std::string& name : names) {
     ops.push_back(release_op(std::string(kPrefix) + name, std::nullopt));

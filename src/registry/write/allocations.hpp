@@ -3,7 +3,8 @@
 // do. The key is deleted when the Service releases it.
 //
 // A crash between the two writes leaks a key. Each server removes old leaked keys shortly after
-// startup and every hour.
+// startup and every hour. A single server writes no keys: its allocator already knows every write,
+// and a leaked key would block the address until then.
 #pragma once
 
 #include "core/core.hpp"

@@ -23,8 +23,9 @@ struct PendingWrite {
   Write write;
   Stage stage = Stage::waiting;
   int attempts = 0;  // commits that have failed
-  // With several servers, write.object as it was requested. Planning consumes that.
-  Value original;
+  // write.object as JSON, for the next attempt, because planning consumes it. A copy of the
+  // document would cost an allocation for each of its values.
+  std::string original;
   // The store's revision before the last attempt, if that attempt used dynamic admission.
   std::optional<Revision> admitted_at;
   Revision charged_pod = 0;    // see Plan

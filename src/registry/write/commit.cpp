@@ -1,6 +1,5 @@
-// Commits the planned writes of a round. With several servers, whatever they take from something
-// shared (quota, a disruption budget, an address) is committed first, and only the writes that got
-// it go on.
+// Commits the planned writes of a round. Whatever they take from something shared (quota, a
+// disruption budget, an address) is committed first, and only the writes that got it go on.
 #include <algorithm>
 #include <map>
 
@@ -46,23 +45,14 @@ bool expires(const PendingWrite& job) {
   return !job.plan.removed && strategy_of(keys::stored(*job.write.target.resource)).expires;
 }
 
-// Frees the document of a write unless a retry is likely to need it. That is much faster before the
-// commit, while it is in the CPU's cache, and the next write reuses the memory.
-void drop_document(const Core& core, const Write& write, Plan& plan) {
-  const bool replans =
-      core.options.shared || write.type == Write::Type::patch || write.type == Write::Type::remove;
-  const bool conditional = write.type == Write::Type::update &&
-                           plan.operation == Operation::update && plan.has_precondition;
-  // A local store rejects the creation of a key only because it exists, never as a conflict.
-  const bool creates = !replans && write.type == Write::Type::create &&
-                       plan.operation == Operation::create && plan.is_object;
-  if (creates && plan.name_generated) plan.encoded = plan.ops.front().value;
-  if (!replans && !conditional && !creates) return;
+// Freeing a document is much faster before the commit, while it is in the CPU's cache, and the next
+// write reuses the memory.
+void drop_document(Plan& plan) {
   if (plan.batched) release_batched(std::make_shared<Value>(std::move(plan.document)));
   plan.document = {};
 }
 
-// Leaves each plan with as many Ops as it had, which tells which results belong to it.
+// Returns one Op for each job that is still undecided.
 std::vector<store::Op> take_ops(Batch& batch) {
   const Result<void> leads = check_leadership(batch.context);
   std::vector<store::Op> ops;
@@ -72,9 +62,9 @@ std::vector<store::Op> take_ops(Batch& batch) {
       reject(job, leads.error());
       continue;
     }
-    drop_document(*batch.core, job.write, job.plan);
-    job.plan.ops.front().guards = job.plan.reservations.guards();
-    std::ranges::move(job.plan.ops, std::back_inserter(ops));
+    drop_document(job.plan);
+    ops.push_back(std::move(*job.plan.op));
+    ops.back().guards = job.plan.reservations.take_guards();
   }
   set_author_and_term(batch, ops);
   return ops;
@@ -84,7 +74,7 @@ void record_commit_result(Core& core, PendingWrite& job, Result<ItemPtr> commit_
   Reservations& reservations = job.plan.reservations;
   if (commit_result) {
     reservations.commit();
-    if (core.options.shared) job.unused_allocations = reservations.released();
+    job.unused_allocations = reservations.released();
     if (expires(job)) core.expiry.schedule(**commit_result, core.options.event_ttl);
   } else {
     reservations.abort();
@@ -98,11 +88,10 @@ Task<void> commit_objects(Batch* batch) {
   std::vector<store::Op> ops = take_ops(*batch);
   if (ops.empty()) co_return;
   std::vector<Result<ItemPtr>> results = co_await batch->core->store.commit(std::move(ops));
-  std::size_t first = 0;
+  std::size_t next = 0;
   for (PendingWrite& job : batch->jobs) {
     if (!is_undecided(job)) continue;
-    record_commit_result(*batch->core, job, std::move(results[first]));
-    first += job.plan.ops.size();
+    record_commit_result(*batch->core, job, std::move(results[next++]));
   }
 }
 
@@ -147,12 +136,11 @@ Task<void> reserve_quota(Batch* batch, QuotaReservations* reservations) {
   }
 }
 
-// The Ops of one commit succeed or fail separately, and another server may have changed the budget.
+// The Ops of one commit succeed or fail separately, and the budget may have changed.
 Task<Result<void>> charge_disruption_budget(Batch* batch, PendingWrite* job) {
   SKIFF_CO_CHECK(check_leadership(batch->context));
   std::vector<store::Op> ops;
-  ops.push_back(std::move(job->plan.ops.back()));
-  job->plan.ops.pop_back();
+  ops.push_back(std::move(*job->plan.budget_charge));
   set_author_and_term(*batch, ops);
   const auto results = co_await batch->core->store.commit(std::move(ops));
   if (!results.front()) co_return results.front().error();
@@ -175,12 +163,12 @@ Task<void> allocate(Core* core, PendingWrite* job) {
   record_taken(*core, names);
 }
 
-Task<void> commit_shared(Batch* batch) {
+Task<void> commit_in_steps(Batch* batch) {
   Core* core = batch->core;
   QuotaReservations quota;
   co_await reserve_quota(batch, &quota);
   for (PendingWrite& job : batch->jobs) {
-    if (is_undecided(job) && job.plan.ops.size() > 1) {
+    if (is_undecided(job) && job.plan.budget_charge) {
       const Result<void> charged = co_await charge_disruption_budget(batch, &job);
       if (!charged) reject(job, charged.error());
     }
@@ -211,11 +199,7 @@ Task<void> run_commit(BatchPtr batch, std::shared_ptr<Completion> completion) {
     completion->signal.notify_all();
   });
   try {
-    if (batch->core->options.shared) {
-      co_await commit_shared(batch.get());
-    } else {
-      co_await commit_objects(batch.get());
-    }
+    co_await commit_in_steps(batch.get());
   } catch (...) {
     contain_exception(batch->core->env, "registry", "commit");
   }
@@ -233,7 +217,7 @@ Task<void> commit_in_own_task(BatchPtr batch) {
 Task<void> commit_round(const BatchPtr& batch) {
   const bool has_further_steps = std::ranges::any_of(batch->jobs, [](const PendingWrite& job) {
     return is_undecided(job) &&
-           (job.plan.reservations.is_pending() || job.plan.ops.size() > 1 || expires(job));
+           (job.plan.reservations.is_pending() || job.plan.budget_charge || expires(job));
   });
   return has_further_steps ? commit_in_own_task(batch) : commit_objects(batch.get());
 }

@@ -316,7 +316,7 @@ Result<void> add_put(Call& call, std::string key, Revision expect, Plan& plan) {
                 spec);
   }));
   if (MemoryMonitor::is_low() && !allowed_in_low_memory(call, op, plan)) return low_memory_error();
-  plan.ops.push_back(std::move(op));
+  plan.op = std::move(op);
   return {};
 }
 
@@ -340,7 +340,7 @@ ItemPtr success_status(const Target&, const ItemPtr& item) {
 }
 
 Result<void> check_update_preconditions(const api::Resource& resource, const Value& doc,
-                                        const Value& old, Plan& plan) {
+                                        const Value& old) {
   const auto metadata = api::object_meta(doc), was = api::object_meta(old);
   const std::string& name = was.name();
   const std::string& uid = metadata.uid();
@@ -350,9 +350,7 @@ Result<void> check_update_preconditions(const api::Resource& resource, const Val
         "Precondition failed: UID in precondition: " + uid + ", UID in object meta: " + was.uid());
   }
   const std::string& revision = metadata.resource_version();
-  if (revision.empty() || revision == "0") return {};
-  plan.has_precondition = true;
-  if (revision == was.resource_version()) return {};
+  if (revision.empty() || revision == "0" || revision == was.resource_version()) return {};
   if (revision.find_first_not_of("0123456789") != std::string::npos) {
     return errors::invalid_field(resource, name, "metadata.resourceVersion", revision,
                                  "must be the resourceVersion of an object that was read");
@@ -442,7 +440,7 @@ Result<void> complete(Core& core, const Write& write, const WriteContext& contex
 
 Result<void> admit(Core& core, const Write& write, const WriteContext& context, Plan& plan) {
   // A request for a token writes nothing, and has to be permitted all the same.
-  const bool unchanged = plan.ops.empty() && plan.operation != Operation::create;
+  const bool unchanged = !plan.op && plan.operation != Operation::create;
   plan.validation.only_hooks = unchanged || context.bootstrap;
   if (plan.validation.only_hooks && !plan.validation.with_hooks) return {};
   return core.chain.validate(admission_request(write, context, plan), plan.validation);

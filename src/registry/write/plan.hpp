@@ -29,10 +29,8 @@ struct Plan {
   ItemPtr replaces;
   ObjectPtr decoded;  // keeps the document of `replaces` from being parsed again
   // The requested object, decoded and defaulted, in its storage version; after finish(), the object
-  // to commit. A retry after a conflict starts from it.
+  // to commit.
   Value document;
-  // The object to commit as JSON, if `document` was freed and a retry needs it.
-  std::string encoded;
   // The resulting managedFields (managed_fields.hpp); nullopt if unchanged.
   std::optional<std::string> managed_fields;
   // Whether `document` is the object itself. Otherwise it is a request about it: a Scale, a
@@ -40,8 +38,6 @@ struct Plan {
   bool is_object = true;
   // The second phase of the work, chosen by the first.
   Result<void> (*finish)(Call& call, const Write& write, Plan& plan) = nullptr;
-  // The caller specified a resourceVersion, so a conflict is returned rather than retried.
-  bool has_precondition = false;
   // The name was generated, so another may be tried.
   bool name_generated = false;
   // The new object had no labels before defaulting.
@@ -52,9 +48,9 @@ struct Plan {
 
   // From finish() on.
 
-  // The object's Op and, for an eviction, that of the disruption budget, which must succeed too. If
-  // empty, the write is a no-op and `response` is the response.
-  std::vector<store::Op> ops;
+  // If empty, the write is a no-op and `response` is the response.
+  std::optional<store::Op> op;
+  std::optional<store::Op> budget_charge;  // of an eviction; committed before `op`
   ItemPtr response;
   // How the committed item is shown (a Scale, a Status); null: as it is served.
   ItemPtr (*render)(const Target& target, const ItemPtr& item) = nullptr;
@@ -67,8 +63,7 @@ struct Plan {
 // The keys that a write must lock while it is planned and committed. None: it can only create.
 std::vector<std::string> keys_to_lock(const Core& core, const Write& write);
 
-// The two phases. draft() may consume write.object; put plan.document back before drafting the same
-// write again.
+// The two phases. draft() may consume write.object.
 Result<void> draft(Core& core, Write& write, const WriteContext& context, Plan& plan);
 Result<void> finish(Core& core, const Write& write, const WriteContext& context, Plan& plan);
 // The two parts of finish(). The second runs validating admission, and never suspends.
@@ -126,7 +121,7 @@ Result<void> check_document(Call& call, const Value& doc, const Value* old);
 Result<void> replace(Call& call, Plan& plan);
 // Fails if `doc` names another resourceVersion or UID than `old` has.
 Result<void> check_update_preconditions(const api::Resource& resource, const Value& doc,
-                                        const Value& old, Plan& plan);
+                                        const Value& old);
 // Marks plan.replaces for deletion or removes it, for DELETE and evictions. `doc` is that object,
 // possibly modified.
 Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options, Plan& plan);

@@ -4,7 +4,6 @@
 #include "skiff/api/editors/common.hpp"
 #include "skiff/api/views/apiextensions.hpp"
 #include "skiff/api/views/batch.hpp"
-#include "skiff/base/offload.hpp"
 #include "skiff/base/text.hpp"
 #include "storage/conversion.hpp"
 #include "storage/encode.hpp"
@@ -53,15 +52,6 @@ Result<void> fill_status(const api::Resource& resource, const Strategy& strategy
   return {};
 }
 
-Result<void> check_definition_active(const Call& call) {
-  const api::Resource& served = *call.target.resource;
-  if (served.custom) {
-    const api::ResourcePtr current = call.core.catalog.stored(served.group, served.plural);
-    if (!current || current->custom->terminating) return terminating_definition();
-  }
-  return {};
-}
-
 void inherit_labels(Value& job) {
   const auto labels = edit_metadata(job).labels();
   for (const auto [key, value] : api::batchv1::Job(job).spec().template_().metadata().labels()) {
@@ -90,8 +80,6 @@ Result<void> finish_create(Call& call, const Write& write, Plan& plan) {
     return errors::already_exists(*write.target.resource, name);
   }
   SKIFF_CHECK(add_put(call, std::move(key), 0, plan));
-  // The CRD may have been deleted while steps were offloaded.
-  if (is_offloading()) SKIFF_CHECK(check_definition_active(call));
   plan.created = true;
   return {};
 }

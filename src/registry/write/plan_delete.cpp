@@ -103,7 +103,7 @@ void defer_deletion(Call& call, Value doc, Plan& plan) {
     plan.response = plan.replaces;
     return;
   }
-  plan.ops.push_back(put_op(call.resource, *plan.replaces, doc));
+  plan.op = put_op(call.resource, *plan.replaces, doc);
   plan.document = std::move(doc);
 }
 
@@ -148,7 +148,7 @@ Result<void> finish_deletion(Call& call, Value doc, const DeleteOptions& options
     return {};
   }
   if (strategy.on_erase) strategy.on_erase(call, doc);
-  plan.ops.push_back(erase_op(call.resource, *plan.replaces, doc));
+  plan.op = erase_op(call.resource, *plan.replaces, doc);
   plan.removed = true;
   plan.document = std::move(doc);
   return {};
@@ -186,7 +186,6 @@ Result<void> draft_remove(Core& core, Write& write, const WriteContext&, Plan& p
   }
   plan.operation = Operation::remove;
   plan.replaces = std::move(*item);
-  plan.has_precondition = !write.delete_options.resource_version.empty();
   plan.finish = finish_remove;
   return {};
 }

@@ -110,7 +110,9 @@ Result<void> charge_budget(Core& core, const ItemPtr& item, const std::string& p
   if (allowed == 0) return disruption_refused(refusal_cause(*budget), 0);
   budget.edit().status().set_disruptions_allowed(allowed - 1).disrupted_pods().set(pod, core.now());
   static const api::Resource* budgets = api::find_resource("policy", "v1", "poddisruptionbudgets");
-  plan.ops.push_back(put_op(*budgets, *item, budget.json()));
+  plan.budget_charge = put_op(*budgets, *item, budget.json());
+  plan.budget_charge->guards.push_back(
+      {store::Range::key(plan.replaces->key), plan.replaces->modified});
   return {};
 }
 
@@ -169,7 +171,7 @@ Result<void> finish_binding(Call& call, const Write&, Plan& plan) {
   if (api::feature_enabled("ClearingNominatedNodeNameAfterBinding"))
     pod.status().clear_nominated_node_name();
   set_true_condition(pod, "PodScheduled", "", "", call.core.now());
-  plan.ops.push_back(put_op(pods_resource(), *item, doc));
+  plan.op = put_op(pods_resource(), *item, doc);
   plan.created = true;
   plan.render = success_status;
   return {};
@@ -220,9 +222,8 @@ Result<void> finish_eviction(Call& call, const Write& write, Plan& plan) {
             parse_delete_options(api::policyv1::Eviction(plan.document).delete_options().json()));
   Value eviction = std::move(plan.document);
   Value doc = object_of(plan.replaces)->root();
-  Plan charges;
   if (plan.charged_pod != plan.replaces->created) {
-    SKIFF_CHECK(charge_eviction(call.core, Pod(doc), charges));
+    SKIFF_CHECK(charge_eviction(call.core, Pod(doc), plan));
   }
   set_true_condition(api::edit<Pod>(doc), "DisruptionTarget", "EvictionByEvictionAPI",
                      "Eviction API: evicting", call.core.now());
@@ -230,7 +231,6 @@ Result<void> finish_eviction(Call& call, const Write& write, Plan& plan) {
   pod_target.subresource.clear();
   Call deletion{call.core, pod_target, pods_resource(), call.context, call.reservations};
   SKIFF_CHECK(finish_deletion(deletion, std::move(doc), options, plan));
-  for (store::Op& op : charges.ops) plan.ops.push_back(std::move(op));
   plan.document = std::move(eviction);
   plan.created = true;
   plan.render = success_status;

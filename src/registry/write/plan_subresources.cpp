@@ -113,7 +113,7 @@ Result<void> apply_scale(const Core& core, const Target& target, const WriteCont
     return bad_request("an apply to the subresource scale needs a Scale of autoscaling/v1");
   }
   if (!scale.name().empty()) SKIFF_CHECK(check_name(target, request));
-  SKIFF_CHECK(check_update_preconditions(served, request, object_of(plan.replaces)->root(), plan));
+  SKIFF_CHECK(check_update_preconditions(served, request, object_of(plan.replaces)->root()));
   const api::GroupVersion version{std::string(served.group), std::string(served.version)};
   Value config;
   api::edit<api::metav1::PartialObjectMetadata>(config)
@@ -169,8 +169,8 @@ Result<void> finish_scale(Call& call, const Write& write, Plan& plan) {
   if (!changed.managed_fields) {
     SKIFF_CHECK(track_fields(call.core, target, call.context, Value(), changed));
   }
-  plan.ops.push_back(put_op(call.resource, item->key, changed.document,
-                            managed_fields_after(changed), item->modified));
+  plan.op = put_op(call.resource, item->key, changed.document, managed_fields_after(changed),
+                   item->modified);
   plan.render = to_scale;
   return {};
 }

@@ -252,7 +252,7 @@ Result<void> draft_replacement(Core& core, const Target& target, const WriteCont
   Value& doc = plan.document;
   SKIFF_CHECK(check_name(target, doc));
   const ObjectPtr old = object_of(plan.replaces);
-  SKIFF_CHECK(check_update_preconditions(served, doc, old->root(), plan));
+  SKIFF_CHECK(check_update_preconditions(served, doc, old->root()));
   if (target.subresource == "scale") {
     plan.is_object = false;
     plan.finish = finish_scale;
@@ -370,7 +370,7 @@ Result<void> replace(Call& call, Plan& plan) {
                                 metadata.deletion_grace_period_seconds() != 0;
   if (metadata.has_deletion_timestamp() && !deletion_blocked) {
     if (strategy.on_erase) strategy.on_erase(call, doc);
-    plan.ops.push_back(erase_op(call.resource, item, doc));
+    plan.op = erase_op(call.resource, item, doc);
     plan.removed = true;
     return {};
   }
@@ -498,16 +498,11 @@ Result<void> draft_patch(Core& core, Write& write, const WriteContext& context, 
   }
   Value& doc = plan.document;
   const Value managed_fields = take_managed_fields(doc);
-  const bool names_version = patch["metadata"].has("resourceVersion");
   const ObjectPtr base = object_of(plan.replaces);
-  const bool same = api::object_meta(doc).resource_version() == base->resource_version();
   SKIFF_CHECK(decode_replacement(target, *type, context, &write, plan));
   if (write.patch_type != api::PatchType::apply) SKIFF_CHECK(check_has_version(target, doc));
   SKIFF_CHECK(check_patched_uid(target, doc, base->root()));
-  SKIFF_CHECK(draft_replacement(core, target, context, managed_fields, plan));
-  // A resourceVersion inherited from the stored object is not a precondition.
-  plan.has_precondition = names_version || !same;
-  return {};
+  return draft_replacement(core, target, context, managed_fields, plan);
 }
 
 }  // namespace skiff::registry

@@ -123,7 +123,12 @@ Task<Result<void>> prepare_with_admission(Core* core, Write* write, const WriteC
   guard->reset();
   SKIFF_CO_CHECK(co_await run_mutating_admission(core, write, context, plan));
   if (!keys->empty()) *guard = co_await core->locks.lock_all(*keys);
-  if (large || plan->document.footprint() >= kLargeWriteBytes) {
+  // As upstream, a Binding, Eviction or TokenRequest is admitted before it is evaluated: a webhook
+  // may act on an eviction that the disruption budget refuses for now.
+  const bool is_request = plan->operation == Operation::create && !plan->is_object;
+  if (is_request) {
+    SKIFF_CO_CHECK(admit(*core, *write, *context, *plan));
+  } else if (large || plan->document.footprint() >= kLargeWriteBytes) {
     SKIFF_CO_CHECK(co_await offload_phases(Phase::finish, core, write, context, plan));
   } else {
     SKIFF_CO_CHECK(finish(*core, *write, *context, *plan));
@@ -132,7 +137,11 @@ Task<Result<void>> prepare_with_admission(Core* core, Write* write, const WriteC
   SKIFF_CO_CHECK(co_await resume_validation(core, write, context, plan));
   SKIFF_CO_CHECK(check_no_version(*plan));
   if (!keys->empty()) *guard = co_await core->locks.lock_all(*keys);
-  co_return Result<void>();
+  if (!is_request) co_return Result<void>();
+  // Another object of that name has not been admitted, so the commit must fail for it.
+  const auto current = core->store.get(plan->replaces->key);
+  if (current && (*current)->created == plan->replaces->created) plan->replaces = *current;
+  co_return complete(*core, *write, *context, *plan);
 }
 
 Task<Result<void>> prepare_write(Core* core, PendingWrite* job, const WriteContext* context) {
@@ -153,8 +162,8 @@ Task<Result<void>> prepare_write(Core* core, PendingWrite* job, const WriteConte
   co_return check_no_version(*plan);
 }
 
-// Another server may have changed the CRD since the request was routed, or before that without this
-// server knowing. An outdated schema would silently prune new fields.
+// The CRD may have changed since the request was routed, or before that without this server
+// knowing. An outdated schema would silently prune new fields.
 Result<void> use_current_definition(Core& core, Target& target, Plan& plan) {
   const api::Resource& routed = *target.resource;
   const std::string name = std::string(routed.plural) + '.' + std::string(routed.group);
@@ -170,10 +179,12 @@ Result<void> use_current_definition(Core& core, Target& target, Plan& plan) {
 
 Task<Result<void>> fail_to_prepare(Error error) { co_return error; }
 
-void begin_attempt(const Core& core, PendingWrite& job) {
+void begin_attempt(PendingWrite& job) {
   job.plan.charged_pod = job.charged_pod;
   job.admitted_at.reset();
-  if (core.options.shared && job.write.type != Write::Type::patch) job.original = job.write.object;
+  const Write& write = job.write;
+  const bool consumed = write.type == Write::Type::create || write.type == Write::Type::update;
+  if (consumed && job.original.empty()) job.original = api::to_json(write.object);
 }
 
 // Deletions and requests such as a Binding have no steps that are worth it. Other writes of custom
@@ -212,7 +223,7 @@ Task<void> plan_batched(Batch* batch) {
     if (!is_batchable(core, job)) return;
     Result<void> result;
     try {
-      begin_attempt(core, job);
+      begin_attempt(job);
       result = draft(core, job.write, batch->context, job.plan);
       if (result) result = complete(core, job.write, batch->context, job.plan);
     } catch (const std::exception&) {
@@ -227,8 +238,8 @@ Task<Result<void>> prepare(Batch* batch, PendingWrite* job, const std::vector<st
   Core* core = batch->core;
   Write& write = job->write;
   if (job->plan.batched) return prepare_write(core, job, &batch->context);
-  begin_attempt(*core, *job);
-  if (core->options.shared && write.target.resource->custom) {
+  begin_attempt(*job);
+  if (write.target.resource->custom) {
     const Result<void> found = use_current_definition(*core, write.target, job->plan);
     if (!found) return fail_to_prepare(found.error());
   }

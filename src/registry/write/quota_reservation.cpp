@@ -29,6 +29,7 @@ Task<Result<void>> QuotaReservation::store(store::Author author) {
   ops[0].key = key_;
   ops[0].value = api::to_json(value);
   ops[0].expect = 0;
+  ops[0].is_volatile = true;  // a crash also ends the writes that it was made for
   ops[0].author = std::move(author);
   const auto results = co_await core_.store.commit(std::move(ops));
   if (!results[0]) co_return annotate(results[0].error(), "failed to reserve quota");
@@ -71,6 +72,7 @@ Task<Result<store::Guard>> QuotaReservation::confirm(const QuotaRequest* request
 Task<void> QuotaReservation::release(store::Author author) {
   std::vector<store::Op> ops(1);
   ops[0].type = store::Op::Type::erase;
+  ops[0].is_volatile = true;
   ops[0].key = key_;
   ops[0].author = std::move(author);
   // If this fails, the next write that needs the quota deletes the key, or the repair loop does.

@@ -1,4 +1,4 @@
-// Keeps ResourceQuotas exact across servers that share a store.
+// Keeps ResourceQuotas exact under concurrent writes, on one server or several.
 //
 // Before objects are written, their charges are stored under a new key. When that commit returns,
 // the local copy has every earlier reservation of the namespace, or else the objects that it was

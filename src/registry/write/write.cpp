@@ -5,7 +5,6 @@
 #include "core/errors.hpp"
 #include "read/custom_versions.hpp"
 #include "read/read.hpp"
-#include "skiff/api/editors/common.hpp"
 #include "skiff/base/contain.hpp"
 #include "skiff/base/fan_out.hpp"
 #include "skiff/registry/deletion.hpp"
@@ -19,10 +18,7 @@ namespace {
 
 using Stage = PendingWrite::Stage;
 
-// On a single server, only a webhook or event expiry can win a race against a write: rare. Other
-// servers do so whenever they write the same object.
-constexpr int kMaxAttempts = 16;
-constexpr int kMaxSharedAttempts = 256;
+constexpr int kMaxAttempts = 256;
 constexpr Duration kConflictDelay = 2ms;
 
 Written write_result(const Target& target, const Plan& plan, const ItemPtr& item) {
@@ -44,7 +40,7 @@ Written uncommitted_result(const Target& target, const Plan& plan) {
     out.created = plan.created;
     return out;
   }
-  const store::Op& op = plan.ops.front();
+  const store::Op& op = *plan.op;
   const Revision revision = op.expect.value_or(0);
   std::string json = fill_slot({op.value, op.revision_slot}, revision);
   return write_result(target, plan, make_item(op.key, std::move(json), 0, revision));
@@ -77,49 +73,28 @@ Error to_api_error(const Core& core, const PendingWrite& job, const Error& error
   }
 }
 
-// Restores write.object, which draft() has consumed.
-void restore_document(Write& write, Plan& plan) {
-  if (write.type == Write::Type::patch || write.type == Write::Type::remove) return;
-  write.object = std::move(plan.document);
-  if (!plan.encoded.empty()) {
-    write.object = api::Object::wrap(nullptr, plan.encoded)->root();
-  }
-  if (!plan.is_object) return;
-  to_served(*write.target.resource, write.object);
-  edit_metadata(write.object).clear_resource_version();
-  edit_metadata(write.object).clear_uid();
-}
-
-// On a single server: decides whether to retry, and adjusts the write for the next attempt.
-bool prepare_retry(Write& write, Plan& plan, const Error& error) {
-  const bool exists = error.code == Code::already_exists && plan.operation == Operation::create;
-  // An apply to an object that was created concurrently.
-  if (exists && write.type == Write::Type::patch) return true;
-  const bool name_taken = exists && plan.name_generated;
-  if (!name_taken && (error.code != Code::conflict || plan.has_precondition)) return false;
-  restore_document(write, plan);
-  if (name_taken) {
-    edit_metadata(write.object).clear_name();
-    api::edit<api::commonv1::Object>(write.object).clear_status();
-  }
-  return true;
-}
-
 bool depends_on_state(const Error& error) {
   return error.code == Code::conflict || error.code == Code::already_exists ||
          error.code == Code::not_found;
 }
 
-// With several servers, the store may have rejected a plan that was made from an outdated copy. It
-// has caught up since, so the next plan either succeeds or finds the true reason.
+// The store may have rejected a plan that was made from outdated objects. The local copy has caught
+// up since, so the next plan either succeeds or finds the true reason.
 bool should_plan_again(const PendingWrite& job, const Error& error) {
   if (error.code != Code::already_exists) return depends_on_state(error);
   return job.plan.name_generated || job.write.type != Write::Type::create;
 }
 
 void restore_request(PendingWrite& job) {
-  if (job.write.type != Write::Type::patch) job.write.object = std::move(job.original);
   job.stage = Stage::waiting;
+  if (job.original.empty()) return;
+  Result<Value> request = api::parse_json(job.original, {.max_bytes = job.original.size()});
+  if (request) {
+    job.write.object = std::move(*request);
+  } else {
+    job.result = request.error();
+    job.stage = Stage::done;
+  }
 }
 
 bool any_at(const Batch& batch, Stage stage) {
@@ -155,6 +130,12 @@ bool needs_barrier(const Batch& batch) {
     return batch.context.dry_run || job.write.delete_options.dry_run || subresource == "token" ||
            subresource == "eviction";
   });
+}
+
+bool needs_catch_up(const Batch& batch) {
+  if (!batch.current) return needs_barrier(batch);
+  return any_at(batch, Stage::unconfirmed) ||
+         (batch.context.recheck_access && any_at(batch, Stage::waiting));
 }
 
 // Passes the read barrier if a write needs it. Once the copy is current, writes that had nothing to
@@ -252,8 +233,8 @@ std::vector<std::string> select_round(Batch& batch) {
 
 // The one place where a write is answered without a commit.
 void end_planning(const Batch& batch, PendingWrite& job, const Result<void>& ready) {
-  if (ready && !job.plan.ops.empty() && !job.plan.dry_run) {
-    job.key = job.plan.ops.front().key;
+  if (ready && job.plan.op && !job.plan.dry_run) {
+    job.key = job.plan.op->key;
     job.stage = Stage::planned;
     return;
   }
@@ -282,11 +263,8 @@ void finish_attempt(Batch& batch, PendingWrite& job) {
     return;
   }
   job.result = to_api_error(core, job, commit_result.error());
-  if (++job.attempts == (core.options.shared ? kMaxSharedAttempts : kMaxAttempts)) return;
-  if (core.options.shared) {
-    if (should_plan_again(job, commit_result.error())) restore_request(job);
-  } else if (prepare_retry(job.write, job.plan, commit_result.error())) {
-    job.stage = Stage::waiting;
+  if (++job.attempts < kMaxAttempts && should_plan_again(job, commit_result.error())) {
+    restore_request(job);
   }
 }
 
@@ -309,7 +287,7 @@ Task<void> run_batch(BatchPtr batch) {
   Core* core = batch->core;
   if (core->store.leader_role() == store::LeaderRole::none) fail_remaining(*batch, no_quorum());
   for (;;) {
-    if (core->options.shared) co_await catch_up(batch.get());
+    if (needs_catch_up(*batch)) co_await catch_up(batch.get());
     if (!any_at(*batch, Stage::waiting)) co_return;
     if (needs_preparation(*batch)) co_await prepare_admission(batch.get());
     const std::vector<std::string> keys = select_round(*batch);
@@ -392,7 +370,7 @@ Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions lis
     co_return errors::method_not_allowed(*target.resource, "deletecollection");
   }
   if (core->store.leader_role() == store::LeaderRole::none) co_return no_quorum();
-  if (core->options.shared) SKIFF_CO_CHECK(co_await core->barrier.wait());
+  SKIFF_CO_CHECK(co_await core->barrier.wait());
   if (const auto recheck = std::exchange(context.recheck_access, nullptr)) {
     SKIFF_CO_CHECK(co_await recheck());
   }
