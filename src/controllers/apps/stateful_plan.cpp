@@ -27,7 +27,8 @@ class StatefulPlanner {
         headroom_(unscheduled_headroom(spec_, pods.counts().unscheduled)) {}
 
   StatefulPlan run(std::optional<Duration> next_available) {
-    if (!set_.deleting() && ensure_replicas() == Next::proceed && scale_down() == Next::proceed) {
+    if (!set_.deleting() && update_claims() == Next::proceed &&
+        ensure_replicas() == Next::proceed && scale_down() == Next::proceed) {
       roll_out();
     }
     compute_status();
@@ -47,6 +48,8 @@ class StatefulPlanner {
            std::ssize(plan_.new_pods) >= std::min(kStatefulSetBurst, headroom_);
   }
 
+  Next update_claims();
+  Next correct_claims(std::int64_t ordinal);
   Next ensure_replicas();
   Next repair_below(std::int64_t end);
   void repair(std::int64_t ordinal);
@@ -70,9 +73,39 @@ class StatefulPlanner {
   bool ordered_;
   std::int64_t headroom_;
   Budget memory_{kBurstBytes};
+  std::set<std::int64_t> corrected_;  // the ordinals in plan_.changed_claims
   std::set<std::int64_t> removed_;
   StatefulPlan plan_;
 };
+
+// The owners of a PVC decide whether it is deleted, so they follow the retention policy whatever
+// state the pods are in. Only a pod that is to own its PVCs waits for scale_down().
+StatefulPlanner::Next StatefulPlanner::update_claims() {
+  const std::set<std::int64_t>& ordinals = pods_.misowned_if_kept();
+  for (auto at = ordinals.lower_bound(start_); at != ordinals.end() && *at < end_; ++at) {
+    if (correct_claims(*at) == Next::stop) return Next::stop;
+  }
+  for (const ClaimPtr& claim : snapshot_.owned_claims) {
+    const std::string_view name = claim->name();
+    const auto ordinal = ordinal_of(name.substr(0, name.rfind('-')), name);
+    if (!ordinal || pods_.present().contains(*ordinal)) continue;
+    if (correct_claims(*ordinal) == Next::stop) return Next::stop;
+  }
+  return rules_.deletes_when_scaled() ? Next::proceed : update_condemned_claims();
+}
+
+// Stops if the plan is full, because no pod may be deleted while a PVC has the wrong owner.
+StatefulPlanner::Next StatefulPlanner::correct_claims(std::int64_t ordinal) {
+  if (corrected_.contains(ordinal)) return Next::proceed;
+  if (std::ssize(corrected_) == kStatefulSetBurst) return Next::stop;
+  const PodPtr pod = pods_.present().contains(ordinal) ? pods_.pod(ordinal) : PodPtr();
+  const bool scaled_down = pod && (ordinal < start_ || ordinal >= end_);
+  for (ClaimDocument& claim : rules_.corrected_claims(*pod, ordinal, scaled_down)) {
+    corrected_.insert(ordinal);
+    plan_.changed_claims.push_back(std::move(claim));
+  }
+  return Next::proceed;
+}
 
 // An ordered set waits for its first replica that is missing or unavailable.
 StatefulPlanner::Next StatefulPlanner::ensure_replicas() {
@@ -92,7 +125,7 @@ StatefulPlanner::Next StatefulPlanner::ensure_replicas() {
   return repaired;
 }
 
-// Stops if repairs remain, because an update must not delete a pod that still owns its PVC.
+// Stops if repairs remain.
 StatefulPlanner::Next StatefulPlanner::repair_below(std::int64_t end) {
   std::int64_t left = kStatefulSetBurst;
   const std::set<std::int64_t>& ordinals = pods_.to_repair();
@@ -105,16 +138,16 @@ StatefulPlanner::Next StatefulPlanner::repair_below(std::int64_t end) {
 
 void StatefulPlanner::repair(std::int64_t ordinal) {
   const corev1::Pod pod = *pods_.pod(ordinal);
-  ReplicaRepair repair = rules_.repair(pod, ordinal);
+  const ReplicaRepair repair = rules_.repair(pod, ordinal);
   if (repair.replace) return remove(ordinal);
   if (repair.lacks_claims) add_missing_claims(ordinal);
   if (ordered_ && !pods_.available().contains(ordinal)) return;
-  std::ranges::move(repair.claims, std::back_inserter(plan_.changed_claims));
   if (repair.relabel) plan_.changed_pods.push_back(ReplicaRules::relabeled(pod, ordinal));
 }
 
 void StatefulPlanner::create(std::int64_t ordinal) {
   if (!rules_.can_create(ordinal) || !add_missing_claims(ordinal)) return;
+  if (correct_claims(ordinal) == Next::stop) return;
   const TemplateRevision& revision =
       ordinal < first_updated_ ? snapshot_.current : snapshot_.update;
   plan_.new_pods.push_back(rules_.new_pod(revision, ordinal));
@@ -144,16 +177,11 @@ StatefulPlanner::Next StatefulPlanner::scale_down() {
 
 // No pod is scaled down before the PVCs of all of them have their final owners.
 StatefulPlanner::Next StatefulPlanner::update_condemned_claims() {
-  std::int64_t left = kStatefulSetBurst;
-  const std::set<std::int64_t>& ordinals = pods_.needing_claim_owners();
+  const std::set<std::int64_t>& ordinals = pods_.misowned_if_removed();
   for (const auto& [from, to] : {std::pair(ordinals.lower_bound(end_), ordinals.end()),
                                  std::pair(ordinals.begin(), ordinals.lower_bound(start_))}) {
     for (auto at = to; at != from;) {
-      if (left-- == 0) return Next::stop;
-      const std::int64_t ordinal = *--at;
-      std::vector<ClaimDocument> claims =
-          rules_.corrected_claims(*pods_.pod(ordinal), ordinal, true);
-      std::ranges::move(claims, std::back_inserter(plan_.changed_claims));
+      if (correct_claims(*--at) == Next::stop) return Next::stop;
     }
   }
   return Next::proceed;

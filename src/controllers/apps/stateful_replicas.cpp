@@ -133,7 +133,6 @@ ReplicaRepair ReplicaRules::repair(corev1::Pod pod, std::int64_t ordinal) const 
   }
   repair.lacks_claims = pending && !missing_claims(ordinal).empty();
   repair.relabel = pod.labels()[kPodNameLabel] != pod.name();
-  repair.claims = corrected_claims(pod, ordinal, false);
   return repair;
 }
 

@@ -32,9 +32,8 @@ struct ReplicaRepair {
   bool replace = false;       // the pod will never run again
   bool lacks_claims = false;  // it is pending, and a PVC does not exist
   bool relabel = false;
-  std::vector<ClaimDocument> claims;  // with corrected owners
 
-  bool empty() const { return !replace && !lacks_claims && !relabel && claims.empty(); }
+  bool empty() const { return !replace && !lacks_claims && !relabel; }
 };
 
 // Keeps references to its arguments.
@@ -42,6 +41,7 @@ class ReplicaRules {
  public:
   ReplicaRules(appsv1::StatefulSet set, const FindClaim& find_claim);
 
+  bool deletes_when_scaled() const { return delete_when_scaled_; }
   // The pod with this ordinal, with its identity and its PVCs as volumes.
   Document<corev1::Pod> new_pod(const TemplateRevision& revision, std::int64_t ordinal) const;
   // False while one of the pod's PVCs is being deleted, or is about to be.
@@ -55,7 +55,7 @@ class ReplicaRules {
   static Document<corev1::Pod> relabeled(corev1::Pod pod, std::int64_t ordinal);
   // The pod's PVCs whose owners are wrong, corrected. The retention policy determines the owner:
   // the StatefulSet for whenDeleted=Delete, a scaled-down pod for whenScaled=Delete, otherwise
-  // none.
+  // none. `pod` is unset if the ordinal has none.
   std::vector<ClaimDocument> corrected_claims(corev1::Pod pod, std::int64_t ordinal,
                                               bool scaled_down) const;
 

@@ -8,6 +8,8 @@
 namespace skiff::controllers {
 namespace {
 
+constexpr const char* kClaimsByOwner = "owner UID";
+
 // A write and its Event text: "Create Pod web-0 in StatefulSet web successful".
 struct ReportedWrite {
   Write write;
@@ -26,7 +28,13 @@ class StatefulSetController final : public LoopController {
         pods_(context, sets_),
         revisions_(context, sets_, "controller.kubernetes.io/hash"),
         tallies_(context.env, "statefulset", pods_,
-                 std::bind_front(&StatefulSetController::new_tally, this)) {}
+                 std::bind_front(&StatefulSetController::new_tally, this)) {
+    claims_.add_index(kClaimsByOwner, [](corev1::PersistentVolumeClaim claim) {
+      std::vector<std::string> uids;
+      for (const auto owner : claim.metadata().owner_references()) uids.push_back(owner.uid());
+      return uids;
+    });
+  }
 
   std::string_view name() const override { return "statefulset"; }
   void watch(WorkQueue& queue) override;
@@ -115,7 +123,11 @@ Task<Result<Outcome>> StatefulSetController::reconcile(NamespacedName key) {
     SKIFF_CO_TRY(history, co_await revisions_.sync(set, &outcome));
   }
   SKIFF_CO_TRY(const auto tally, co_await tallies_.claim_pods(set, &outcome));
-  const StatefulSetSnapshot snapshot = make_snapshot(set, history);
+  StatefulSetSnapshot snapshot = make_snapshot(set, history);
+  if (set->spec().persistent_volume_claim_retention_policy().when_deleted() !=
+      appsv1::PersistentVolumeClaimRetentionPolicyType::kDelete) {
+    snapshot.owned_claims = claims_.by_index(kClaimsByOwner, set->uid());
+  }
   StatefulPlan plan = plan_stateful_set(snapshot, *tally, now());
   if (plan.waits_for_scheduler) event(*set, "Warning", kUnscheduledReason, kUnscheduledMessage);
   outcome.requeue_after = plan.requeue_after;

@@ -18,6 +18,8 @@ struct StatefulSetSnapshot {
   TemplateRevision current;
   TemplateRevision update;
   std::int64_t collisions = 0;
+  // With whenDeleted=Retain, the PVCs that still have the StatefulSet as an owner.
+  std::vector<ClaimPtr> owned_claims;
 };
 
 // Actions in execution order: PVCs are created before their pod, and their owners are updated

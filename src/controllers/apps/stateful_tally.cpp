@@ -25,7 +25,8 @@ void StatefulTally::set(const std::string& name, const PodPtr& pod) {
   if (!ordinal) return;
   if (const auto old = members_.extract(*ordinal)) count(*ordinal, old.mapped(), -1);
   to_repair_.erase(*ordinal);
-  needing_claim_owners_.erase(*ordinal);
+  misowned_if_kept_.erase(*ordinal);
+  misowned_if_removed_.erase(*ordinal);
   if (!classify(name, pod)) return;
   Member member{pod, std::nullopt, pod->deleting()};
   if (pod->status().phase() == "Running" && api::is_ready(*pod)) {
@@ -34,7 +35,8 @@ void StatefulTally::set(const std::string& name, const PodPtr& pod) {
   count(*ordinal, members_.emplace(*ordinal, std::move(member)).first->second, 1);
   const ReplicaRules rules(owner(), find_claim_);
   if (!rules.repair(*pod, *ordinal).empty()) to_repair_.insert(*ordinal);
-  if (!rules.corrected_claims(*pod, *ordinal, true).empty()) needing_claim_owners_.insert(*ordinal);
+  if (!rules.corrected_claims(*pod, *ordinal, false).empty()) misowned_if_kept_.insert(*ordinal);
+  if (!rules.corrected_claims(*pod, *ordinal, true).empty()) misowned_if_removed_.insert(*ordinal);
 }
 
 void StatefulTally::count(std::int64_t ordinal, const Member& member, std::int64_t change) {

@@ -36,8 +36,9 @@ class StatefulTally final : public OwnerTally<appsv1::StatefulSet> {
   const IndexSet& available() const { return available_; }  // without terminating pods
   // The pods with a ReplicaRepair.
   const std::set<std::int64_t>& to_repair() const { return to_repair_; }
-  // The pods whose PVCs need other owners if the pod is scaled down.
-  const std::set<std::int64_t>& needing_claim_owners() const { return needing_claim_owners_; }
+  // The pods whose PVCs need other owners if the pod is kept, and if it is scaled down.
+  const std::set<std::int64_t>& misowned_if_kept() const { return misowned_if_kept_; }
+  const std::set<std::int64_t>& misowned_if_removed() const { return misowned_if_removed_; }
 
   bool has_revision(const std::string& revision) const { return revisions_.contains(revision); }
   // These two leave out terminating pods.
@@ -66,7 +67,8 @@ class StatefulTally final : public OwnerTally<appsv1::StatefulSet> {
   std::set<std::pair<WallTime, std::int64_t>> ready_since_;
   WallTime cutoff_ = WallTime::max();  // a pod is available if it has been ready since then
   std::set<std::int64_t> to_repair_;
-  std::set<std::int64_t> needing_claim_owners_;
+  std::set<std::int64_t> misowned_if_kept_;
+  std::set<std::int64_t> misowned_if_removed_;
   std::map<std::string, std::int64_t> revisions_;
   std::map<std::string, std::set<std::int64_t>> live_by_revision_;
 };
