@@ -3,6 +3,8 @@
 namespace skiff::scheduler {
 namespace {
 
+constexpr Duration kMaxUnschedulableTime = std::chrono::minutes(5);
+
 bool has(ClusterEvents events, std::size_t kind) { return (events >> kind & 1U) != 0; }
 
 bool same_for_scheduling(const PodInfo& a, const PodInfo& b) {
@@ -24,7 +26,8 @@ bool SchedulingQueue::Order::operator()(const Entry* one, const Entry* other) co
 
 void SchedulingQueue::leave_sub_queue(Entry& e) {
   if (e.sub_queue == SubQueue::active) active_queue_.erase(&e);
-  if (e.sub_queue == SubQueue::backoff) backoff_queue_.erase({e.backoff_expiry, e.pod->uid});
+  if (e.sub_queue == SubQueue::backoff || e.sub_queue == SubQueue::unschedulable)
+    retries_.erase({e.retry_at, e.pod->uid});
   if (e.sub_queue != SubQueue::unschedulable) return;
   for (std::size_t kind = 0; kind < kEventKinds; ++kind) {
     if (has(e.retry_on, kind)) unschedulable_pods_[kind].erase(e.pod->uid);
@@ -50,7 +53,12 @@ void SchedulingQueue::activate_or_back_off(Entry& e) {
     return;
   }
   e.sub_queue = SubQueue::backoff;
-  backoff_queue_.insert({e.backoff_expiry, e.pod->uid});
+  schedule_retry(e, e.backoff_expiry);
+}
+
+void SchedulingQueue::schedule_retry(Entry& e, TimePoint at) {
+  e.retry_at = at;
+  retries_.insert({at, e.pod->uid});
   changed_.notify_all();
 }
 
@@ -85,7 +93,7 @@ void SchedulingQueue::remove(const std::string& uid) {
 }
 
 std::vector<PodInfoPtr> SchedulingQueue::pop(std::size_t limit) {
-  flush_backoff_queue();
+  activate_due();
   std::vector<PodInfoPtr> out;
   while (out.size() < limit && !active_queue_.empty()) {
     Entry& e = **active_queue_.begin();
@@ -142,6 +150,7 @@ void SchedulingQueue::add_unschedulable(const std::string& uid, ClusterEvents re
     return;
   }
   e.sub_queue = SubQueue::unschedulable;
+  schedule_retry(e, std::max(e.backoff_expiry, env_.clock->now() + kMaxUnschedulableTime));
   e.retry_on = retry_on;
   for (std::size_t kind = 0; kind < kEventKinds; ++kind) {
     if (has(retry_on, kind)) unschedulable_pods_[kind].insert(uid);
@@ -191,21 +200,21 @@ void SchedulingQueue::requeue_pod(const std::string& uid) {
   }
 }
 
-void SchedulingQueue::flush_backoff_queue() {
+void SchedulingQueue::activate_due() {
   const TimePoint now = env_.clock->now();
-  while (!backoff_queue_.empty() && backoff_queue_.begin()->first <= now) {
-    activate(entries_.at(backoff_queue_.begin()->second));
+  while (!retries_.empty() && retries_.begin()->first <= now) {
+    activate(entries_.at(retries_.begin()->second));
   }
 }
 
 Task<void> SchedulingQueue::wait() {
   for (;;) {
-    flush_backoff_queue();
+    activate_due();
     if (!active_queue_.empty()) co_return;
-    if (backoff_queue_.empty()) {
+    if (retries_.empty()) {
       co_await changed_.wait();
     } else {
-      const TimePoint due = backoff_queue_.begin()->first;
+      const TimePoint due = retries_.begin()->first;
       co_await race(changed_.wait(), env_.clock->sleep_until(due));
     }
   }

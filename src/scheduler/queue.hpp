@@ -35,7 +35,7 @@ class SchedulingQueue {
   std::vector<PodInfoPtr> pop(std::size_t limit);
   void done(const std::string& uid);
   // The pod waits for its backoff and for an event in `retry_on`, which may have occurred while it
-  // was in flight.
+  // was in flight. As upstream, it waits five minutes at most, since not every change is an event.
   void add_unschedulable(const std::string& uid, ClusterEvents retry_on = cluster_event::all);
   // For a transient error: the pod waits for its backoff only.
   void retry_after_backoff(const std::string& uid);
@@ -69,6 +69,7 @@ class SchedulingQueue {
     SubQueue sub_queue = SubQueue::active;
     int attempts = 0;
     TimePoint backoff_expiry{};
+    TimePoint retry_at{};  // backoff, unschedulable: its time in retries_
     TimePoint popped_at{};
     std::optional<TimePoint> first_popped_at;
     std::uint64_t arrival = 0;
@@ -86,16 +87,17 @@ class SchedulingQueue {
   Entry* fail_attempt(const std::string& uid);
   void leave_sub_queue(Entry& e);
   void activate(Entry& e);
+  void schedule_retry(Entry& e, TimePoint at);
   void record_event(ClusterEvents events);
   void activate_or_back_off(Entry& e);
-  void flush_backoff_queue();
+  void activate_due();
   bool missed_event(const Entry& e, ClusterEvents retry_on) const;
 
   Env env_;
   Backoff backoff_;
   std::unordered_map<std::string, Entry> entries_;  // by uid
   ActiveQueue active_queue_{Order{nullptr}};
-  std::set<std::pair<TimePoint, std::string>> backoff_queue_;
+  std::set<std::pair<TimePoint, std::string>> retries_;
   std::array<std::unordered_set<std::string>, kEventKinds> unschedulable_pods_;  // by event
   // The namespace, PVC and UID of the pods that wait for cluster_event::storage.
   std::set<std::array<std::string, 3>> unschedulable_by_pvc_;

@@ -213,7 +213,8 @@ ProfileState* Scheduler::Impl::profile_state_of(const std::string& scheduler_nam
 
 void Scheduler::Impl::on_pod(const Ptr<corev1::Pod>& old, const Ptr<corev1::Pod>& now) {
   if (!now) {
-    const bool had_node = is_assigned(old) || snapshot_.is_assumed_pod(old->uid());
+    const bool had_node = is_assigned(old) || snapshot_.is_assumed_pod(old->uid()) ||
+                          !old->status().nominated_node_name().empty();
     queue_.remove(old->uid());
     snapshot_.remove_pod(old->uid());
     snapshot_.unmark_victim(old->uid());

@@ -68,7 +68,7 @@ Storage::Storage(client::InformerFactory& informers,
   volumes_.add_index(kUnclaimedByClass, [](PersistentVolume volume) {
     // Only volumes that the binder accepts, or it would reject the selected node again and again.
     if (volume.spec().has_claim_ref() || volume.deleting()) return std::vector<std::string>();
-    return std::vector<std::string>{volume.spec().storage_class_name()};
+    return std::vector<std::string>{api::storage_class_of(volume)};
   });
   claims_.add_handler([changed](const auto& previous, const auto& current) {
     const PersistentVolumeClaim claim = current ? *current : *previous;
@@ -78,7 +78,9 @@ Storage::Storage(client::InformerFactory& informers,
     if (!current) return;
     const corev1::ObjectReference claim = current->spec().claim_ref();
     // A PV can reach the cache after the PVC that is bound to it.
-    if (!previous || previous->spec().claim_ref() != claim)
+    if (!previous || previous->spec() != current->spec() ||
+        previous->labels() != current->labels() ||
+        previous->annotations() != current->annotations())
       changed(claim.namespace_(), claim.name());
   });
   const auto any_changed = [changed](const auto&, const auto&) { changed("", ""); };
@@ -115,7 +117,7 @@ PodVolumeClaims Storage::claims_of(const PodInfo& pod) const {
       out.bound_volumes.push_back(volume);
       continue;
     }
-    const auto storage_class = classes_.get("", spec.storage_class_name());
+    const auto storage_class = classes_.get("", api::storage_class_of(*claim));
     const std::string& node = claim->annotations()[kSelectedNode];
     // The PVC's phase is written after its volume name. The pod keeps its node in between.
     const bool binding = !node.empty() && claim->annotations().contains(kBindCompleted);
@@ -126,18 +128,30 @@ PodVolumeClaims Storage::claims_of(const PodInfo& pod) const {
       return out;
     }
     if (node.empty()) {
-      out.unbound_claims.push_back(claim);
+      // Several volumes of a pod may name one PVC.
+      if (std::ranges::count(out.unbound_claims, claim) == 0) out.unbound_claims.push_back(claim);
     } else {
       out.selected_nodes.push_back(node);
     }
   }
+  std::ranges::sort(out.unbound_claims, {}, [](const Ptr<PersistentVolumeClaim>& claim) {
+    return api::storage_size(claim->spec().resources().requests());
+  });
   return out;
 }
 
-std::string_view Storage::conflict_reason(PersistentVolumeClaim claim, const NodeInfo& node) const {
+std::string_view Storage::conflict_reason(PersistentVolumeClaim claim, const NodeInfo& node,
+                                          std::set<std::string>& taken) const {
   const std::string name = api::storage_class_of(claim);
+  const auto size = [](PersistentVolume v) { return api::storage_size(v.spec().capacity()); };
+  Ptr<PersistentVolume> smallest;
   for (const Ptr<PersistentVolume>& volume : volumes_.by_index(kUnclaimedByClass, name)) {
-    if (api::volume_matches_claim(*volume, claim) && volume_fits(*volume, node)) return "";
+    if (taken.contains(volume->name()) || (smallest && size(*volume) >= size(*smallest))) continue;
+    if (api::volume_matches_claim(*volume, claim) && volume_fits(*volume, node)) smallest = volume;
+  }
+  if (smallest) {
+    taken.insert(smallest->name());
+    return "";
   }
   const auto storage_class = classes_.get("", name);
   if (!storage_class || storage_class->provisioner() == "kubernetes.io/no-provisioner" ||
@@ -178,7 +192,7 @@ void Storage::add_csi_volumes(const PodInfo& pod, std::set<CsiVolume>& out) cons
       continue;
     }
     // An unprovisioned volume counts against its provisioner's limit.
-    const auto storage_class = classes_.get("", claim->spec().storage_class_name());
+    const auto storage_class = classes_.get("", api::storage_class_of(*claim));
     if (storage_class) out.insert({storage_class->provisioner(), claim->key().to_string()});
   }
 }

@@ -20,8 +20,9 @@ namespace storagev1 = api::storagev1;
 struct PodVolumeClaims {
   std::string unschedulable_reason;  // why the pod fits no node yet, or ""
   std::vector<Ptr<corev1::PersistentVolume>> bound_volumes;
-  std::vector<Ptr<corev1::PersistentVolumeClaim>> unbound_claims;  // without a selected node
-  std::vector<std::string> selected_nodes;                         // of the other unbound claims
+  // Those without a selected node, the smallest first.
+  std::vector<Ptr<corev1::PersistentVolumeClaim>> unbound_claims;
+  std::vector<std::string> selected_nodes;  // of the other unbound claims
   bool all_bound() const { return unbound_claims.empty() && selected_nodes.empty(); }
 };
 
@@ -41,7 +42,9 @@ class Storage {
 
   PodVolumeClaims claims_of(const PodInfo& pod) const;
   // Returns why neither a static PV nor a provisioner can satisfy the PVC on this node, or "".
-  std::string_view conflict_reason(corev1::PersistentVolumeClaim claim, const NodeInfo& node) const;
+  // `taken` has the static PVs of the pod's earlier PVCs, and receives that of this one.
+  std::string_view conflict_reason(corev1::PersistentVolumeClaim claim, const NodeInfo& node,
+                                   std::set<std::string>& taken) const;
   bool is_read_write_once_pod(const std::string& ns, const std::string& claim) const;
   // Adds the CSI volumes that the pod has or will have.
   void add_csi_volumes(const PodInfo& pod, std::set<CsiVolume>& out) const;

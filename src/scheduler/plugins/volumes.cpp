@@ -92,8 +92,9 @@ Status VolumeBinding::filter(const CycleState& cycle, const PodInfo&, const Node
       return Status::unschedulable_and_unresolvable("node(s) had volume node affinity conflict");
     }
   }
+  std::set<std::string> taken;
   for (const auto& claim : claims.unbound_claims) {
-    const std::string_view conflict_reason = storage_.conflict_reason(*claim, node);
+    const std::string_view conflict_reason = storage_.conflict_reason(*claim, node, taken);
     if (!conflict_reason.empty())
       return Status::unschedulable_and_unresolvable(std::string(conflict_reason));
   }
