@@ -16,7 +16,9 @@ std::string storage_class_of(corev1::PersistentVolume volume);
 // Returns `storage` from a ResourceList, such as a PV's capacity or a PVC's requests.
 Quantity storage_size(MapView<Value> resources);
 
-// Returns true if the PV, assuming it is available, satisfies the PVC.
+// Whether the PV has the size, volume mode, access modes and VolumeAttributesClass of the PVC.
+bool volume_satisfies_claim(corev1::PersistentVolume volume, corev1::PersistentVolumeClaim claim);
+// Whether it also has the StorageClass and labels, as a PV must that is not reserved for the PVC.
 bool volume_matches_claim(corev1::PersistentVolume volume, corev1::PersistentVolumeClaim claim);
 
 }  // namespace skiff::api

@@ -47,16 +47,20 @@ Quantity storage_size(MapView<Value> resources) {
   return size ? *size : Quantity();
 }
 
-bool volume_matches_claim(corev1::PersistentVolume volume, corev1::PersistentVolumeClaim claim) {
+bool volume_satisfies_claim(corev1::PersistentVolume volume, corev1::PersistentVolumeClaim claim) {
   const auto volume_spec = volume.spec();
   const auto claim_spec = claim.spec();
   const auto mode = [](auto spec) { return spec.volume_mode().json().as_string_or("Filesystem"); };
-  return storage_class_of(volume) == storage_class_of(claim) &&
-         mode(volume_spec) == mode(claim_spec) &&
+  return mode(volume_spec) == mode(claim_spec) &&
          volume_spec.volume_attributes_class_name() == claim_spec.volume_attributes_class_name() &&
          has_access_modes(volume_spec, claim_spec) &&
-         matches_selector(volume.labels(), claim_spec.selector()) &&
          storage_size(volume_spec.capacity()) >= storage_size(claim_spec.resources().requests());
+}
+
+bool volume_matches_claim(corev1::PersistentVolume volume, corev1::PersistentVolumeClaim claim) {
+  return storage_class_of(volume) == storage_class_of(claim) &&
+         volume_satisfies_claim(volume, claim) &&
+         matches_selector(volume.labels(), claim.spec().selector());
 }
 
 }  // namespace skiff::api

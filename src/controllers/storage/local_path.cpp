@@ -110,6 +110,7 @@ class LocalPathProvisioner final : public LoopController {
       SKIFF_CO_TRY(volume, co_await volumes_.update(std::move(next), &outcome));
     }
     Document status = bound_status(*claim, *volume);
+    status.edit().set_capacity(volume->spec().capacity());
     report_missing_data(status.edit(), *volume, now());
     SKIFF_CO_CHECK(co_await claims_.store_status(claim, std::move(status), &outcome));
     co_return outcome;
@@ -123,7 +124,8 @@ class LocalPathProvisioner final : public LoopController {
     if (!released || !should_delete || !is_local_path(*volume)) co_return outcome;
     // The phase is stale if the volume was just assigned to another PVC.
     const Ptr<Pvc> claim = claims_.get(claim_key(*volume));
-    if (volume->spec().claim_ref().uid().empty() || (claim && prebound_to(*volume, *claim))) {
+    if (volume->spec().claim_ref().uid().empty() ||
+        (claim && prebound_to(*volume, *claim) && !has_other_volume(*claim, *volume))) {
       co_return outcome;
     }
     SKIFF_CO_CHECK(co_await volumes_.remove(volume, &outcome));

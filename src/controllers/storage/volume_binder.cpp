@@ -2,6 +2,7 @@
 // dynamic provisioning, and updates volumes whose PVC was deleted.
 #include "live_read.hpp"
 #include "pod_tally.hpp"
+#include "skiff/api/helpers/default_class.hpp"
 #include "skiff/api/volume_match.hpp"
 #include "storage/volume_plan.hpp"
 
@@ -14,6 +15,8 @@ constexpr const char* kByClass = "class";
 constexpr const char* kByClaim = "claim";
 constexpr const char* kByRequestedVolume = "requested volume";
 constexpr const char* kNoProvisioner = "kubernetes.io/no-provisioner";
+// Only for claims that wait. A bound one depends on nothing but its volume, which is watched.
+constexpr Duration kClaimResync = 15s;
 constexpr Duration kClaimCacheRecheck = 5s;
 
 std::vector<std::string> claim_of(Pv volume) { return {claim_key(volume).to_string()}; }
@@ -21,9 +24,29 @@ std::vector<std::string> claim_of(Pv volume) { return {claim_key(volume).to_stri
 // Whether a PVC may have the unclaimed volume that it names. Its selector does not apply.
 bool may_bind_by_name(Pv volume, Pvc claim) {
   if (claim.annotations().contains(kBindCompleted)) return true;
-  Document<Pvc> request(claim);
-  request.edit().spec().clear_selector();
-  return !volume.deleting() && api::volume_matches_claim(volume, *request);
+  return !volume.deleting() && api::storage_class_of(volume) == api::storage_class_of(claim) &&
+         api::volume_satisfies_claim(volume, claim);
+}
+
+// Why the reclaim policy of a released volume cannot be carried out, or "".
+std::string reclaim_failure(Pv volume) {
+  using Policy = corev1::PersistentVolumeReclaimPolicy;
+  const Policy policy = volume.spec().persistent_volume_reclaim_policy();
+  if (policy == Policy::kRecycle) return "the reclaim policy Recycle is not supported";
+  const bool has_deleter = volume.spec().has_csi() || volume.annotations().contains(kProvisionedBy);
+  return policy == Policy::kDelete && !has_deleter ? "the volume has no provisioner to delete it"
+                                                   : "";
+}
+
+// A reservation that a user made stays, without the UID.
+Document<Pv> unbound_volume(Pv volume) {
+  Document next(volume);
+  next.edit().spec().claim_ref().clear_uid();
+  if (volume.annotations().contains(kBoundByController)) {
+    next.edit().spec().clear_claim_ref();
+    next.edit().metadata().annotations().erase(kBoundByController);
+  }
+  return next;
 }
 
 class PvcBinder final : public LoopController {
@@ -45,7 +68,7 @@ class PvcBinder final : public LoopController {
       return {api::storage_class_of(claim)};
     });
     claims_.add_index(kByRequestedVolume, [](Pvc claim) -> std::vector<std::string> {
-      if (claim.spec().volume_name().empty() || claim.status().phase() == "Bound") return {};
+      if (claim.spec().volume_name().empty()) return {};
       return {claim.spec().volume_name()};
     });
   }
@@ -55,10 +78,12 @@ class PvcBinder final : public LoopController {
   Task<Result<Outcome>> reconcile(NamespacedName key) override;
 
  private:
+  bool is_in_use(Pv volume) const;
+  Task<Result<void>> sync_named_volume(Ptr<Pvc> claim, Outcome* outcome);
   Task<Result<void>> sync_unbound_claim(Ptr<Pvc> claim, Outcome* outcome);
   Task<Result<void>> reschedule(Ptr<Pvc> claim, Outcome* outcome);
   Task<Result<void>> bind(Ptr<Pvc> claim, Ptr<Pv> volume, Outcome* outcome);
-  Task<Result<void>> mark_lost(Ptr<Pvc> claim, Outcome* outcome);
+  Task<Result<void>> mark_lost(Ptr<Pvc> claim, Ptr<Pv> volume, Outcome* outcome);
 
   CachedResource<Pvc> claims_;
   CachedResource<Pv> volumes_;
@@ -74,13 +99,13 @@ void PvcBinder::watch(WorkQueue& queue) {
   claims_.add_handler([&queue](const auto&, const auto& current) {
     if (current) queue.add(current->key());
   });
-  // A changed volume requeues its claim or, if it has none, the claims that could use it.
+  // A changed volume requeues the claims that name it or could use it.
   volumes_.add_handler([this, &queue](const auto& previous, const auto& current) {
     const Pv volume = current ? *current : *previous;
     chosen_.erase(volume.name());
+    for (const auto& c : claims_.by_index(kByRequestedVolume, volume.name())) queue.add(c->key());
     if (volume.spec().has_claim_ref()) return queue.add(claim_key(volume));
     if (!current) return;
-    for (const auto& c : claims_.by_index(kByRequestedVolume, volume.name())) queue.add(c->key());
     for (const auto& c : claims_.by_index(kByClass, api::storage_class_of(volume))) {
       queue.add(c->key());
     }
@@ -88,6 +113,7 @@ void PvcBinder::watch(WorkQueue& queue) {
   classes_.add_handler([this, &queue](const auto&, const auto& current) {
     if (!current) return;
     for (const auto& c : claims_.by_index(kByClass, current->name())) queue.add(c->key());
+    for (const auto& c : claims_.by_index(kByClass, "")) queue.add(c->key());  // for a new default
   });
 }
 
@@ -95,27 +121,49 @@ Task<Result<Outcome>> PvcBinder::reconcile(NamespacedName key) {
   Outcome outcome;
   const Ptr<Pvc> claim = claims_.get(key);
   if (!claim || claim->deleting()) co_return outcome;
-  const std::string& name = claim->spec().volume_name();
   Result<void> done;
-  if (name.empty()) {
+  if (claim->spec().volume_name().empty() && !claim->annotations().contains(kBindCompleted)) {
     done = co_await sync_unbound_claim(claim, &outcome);
   } else {
-    const Ptr<Pv> volume = volumes_.get("", name);
-    const bool unclaimed = volume && !volume->spec().has_claim_ref();
-    if (unclaimed && !may_bind_by_name(*volume, *claim)) {
-      event(*claim, "Warning", "VolumeMismatch",
-            "failed to bind volume " + name +
-                ": it is being deleted, is too small, or differs in storageClassName, "
-                "volumeAttributesClassName, volumeMode or accessModes");
-    } else if (unclaimed || (volume && prebound_to(*volume, *claim))) {
-      done = co_await bind(claim, volume, &outcome);
-    } else if (claim->annotations().contains(kBindCompleted)) {
-      done = co_await mark_lost(claim, &outcome);
-    }
+    done = co_await sync_named_volume(claim, &outcome);
   }
+  if (claim->status().phase() != "Bound" && outcome.empty()) outcome.requeue_after = kClaimResync;
   if (!done && outcome.empty()) co_return done.error();
   if (!done) outcome.retry = done.error();
   co_return outcome;
+}
+
+// A volume whose claimRef was removed still has the data, and perhaps the pods, of its claim.
+bool PvcBinder::is_in_use(Pv volume) const {
+  return std::ranges::any_of(claims_.by_index(kByRequestedVolume, volume.name()),
+                             [](const Ptr<Pvc>& c) { return c->status().phase() == "Bound"; });
+}
+
+Task<Result<void>> PvcBinder::sync_named_volume(Ptr<Pvc> claim, Outcome* outcome) {
+  const std::string& name = claim->spec().volume_name();
+  const Ptr<Pv> volume = volumes_.get("", name);
+  const bool is_bound = claim->status().phase() == "Bound";
+  const bool unclaimed =
+      volume && !volume->spec().has_claim_ref() && (is_bound || !is_in_use(*volume));
+  if (unclaimed && !may_bind_by_name(*volume, *claim)) {
+    event(*claim, "Warning", "VolumeMismatch",
+          "failed to bind volume " + name +
+              ": it is being deleted, is too small, or differs in storageClassName, "
+              "volumeAttributesClassName, volumeMode or accessModes");
+  } else if (unclaimed || (volume && prebound_to(*volume, *claim))) {
+    if (is_bound && volume->spec().claim_ref().uid().empty()) {
+      // Binding it to a claim that only the cache still has would release it.
+      const NamespacedName key = claim->key();
+      SKIFF_CO_TRY(const Ptr<Pvc> live, co_await get_live(claims_, key));
+      if (live->uid() != claim->uid()) co_return Result<void>();
+    }
+    co_return co_await bind(claim, volume, outcome);
+  } else if (claim->annotations().contains(kBindCompleted)) {
+    co_return co_await mark_lost(claim, volume, outcome);
+  } else if (volume) {
+    event(*claim, "Warning", "FailedBinding", "volume " + name + " is bound to another claim");
+  }
+  co_return Result<void>();
 }
 
 Task<Result<void>> PvcBinder::sync_unbound_claim(Ptr<Pvc> claim, Outcome* outcome) {
@@ -131,6 +179,7 @@ Task<Result<void>> PvcBinder::sync_unbound_claim(Ptr<Pvc> claim, Outcome* outcom
   const bool waits = delayed && !node;
   if (!waits) {
     for (Ptr<Pv>& v : volumes_.by_index(kByClass, class_name)) {
+      if (is_in_use(*v)) continue;
       (chosen_.contains(v->name()) ? contended : candidates).push_back(std::move(v));
     }
   }
@@ -139,6 +188,16 @@ Task<Result<void>> PvcBinder::sync_unbound_claim(Ptr<Pvc> claim, Outcome* outcom
   // The other binding may fail. If it succeeds, this one is retried after a conflict.
   if (!volume) volume = best_volume(*claim, contended, *node);
   if (volume) co_return co_await bind(claim, volume, outcome);
+  if (api::takes_default_class(*claim)) {
+    const std::string name =
+        api::default_class(classes_.all(), api::kDefaultStorageClassAnnotations);
+    if (!name.empty()) {
+      Document next(*claim);
+      next.edit().spec().set_storage_class_name(name);
+      SKIFF_CO_CHECK(co_await claims_.update(std::move(next), outcome));
+      co_return Result<void>();
+    }
+  }
   if (waits) {
     event(*claim, "Normal", "WaitForFirstConsumer",
           "waiting for first consumer to be created before binding");
@@ -199,17 +258,25 @@ Task<Result<void>> PvcBinder::bind(Ptr<Pvc> claim, Ptr<Pv> volume, Outcome* outc
   co_return co_await claims_.store_status(claim, bound_status(*claim, *volume), outcome);
 }
 
-Task<Result<void>> PvcBinder::mark_lost(Ptr<Pvc> claim, Outcome* outcome) {
+Task<Result<void>> PvcBinder::mark_lost(Ptr<Pvc> claim, Ptr<Pv> volume, Outcome* outcome) {
   if (claim->status().phase() == "Lost") co_return Result<void>();
   Document next(*claim);
-  next.edit().status().set_phase("Lost");
+  const auto status = next.edit().status().set_phase("Lost");
+  status.clear_access_modes();
+  status.clear_capacity();
+  status.clear_current_volume_attributes_class_name();
   SKIFF_CO_CHECK(co_await claims_.update(std::move(next), outcome, "status"));
-  event(*claim, "Warning", "ClaimLost",
-        "Bound claim has lost its PersistentVolume. Data on the volume is lost!");
+  if (volume) {
+    event(*claim, "Warning", "ClaimMisbound",
+          "volume " + volume->name() + " is bound to another claim");
+  } else {
+    event(*claim, "Warning", "ClaimLost",
+          "Bound claim has lost its PersistentVolume. Data on the volume is lost!");
+  }
   co_return Result<void>();
 }
 
-// Maintains the status of PersistentVolumes.
+// Maintains the status of PersistentVolumes, and frees those whose claim has got another volume.
 class PersistentVolumeController final : public LoopController {
  public:
   explicit PersistentVolumeController(Context context)
@@ -234,26 +301,50 @@ class PersistentVolumeController final : public LoopController {
     Outcome outcome;
     const Ptr<Pv> volume = volumes_.get(key);
     if (!volume) co_return outcome;
-    SKIFF_CO_TRY(const std::string phase, co_await phase_of(volume, &outcome));
+    const auto policy = volume->spec().persistent_volume_reclaim_policy();
+    const bool deletes = policy == corev1::PersistentVolumeReclaimPolicy::kDelete;
+    if (is_surplus(*volume) && !(deletes && volume->annotations().contains(kProvisionedBy))) {
+      SKIFF_CO_CHECK(co_await volumes_.update(unbound_volume(*volume), &outcome));
+      co_return outcome;
+    }
+    SKIFF_CO_TRY(std::string phase, co_await phase_of(volume, &outcome));
+    const std::string failure = phase == "Released" ? reclaim_failure(*volume) : "";
+    if (!failure.empty()) phase = "Failed";
     if (volume->status().phase() == phase) co_return outcome;
+    if (!failure.empty()) {
+      event(*volume, "Warning", deletes ? "VolumeFailedDelete" : "VolumeFailedRecycle", failure);
+    }
     Document status(volume->status());
     status.edit().set_phase(phase).set_last_phase_transition_time(format_time(now()));
+    status.edit().set_message(omit_empty(failure));
     SKIFF_CO_CHECK(co_await volumes_.store_status(volume, std::move(status), &outcome));
     co_return outcome;
   }
 
  private:
+  // The cache suffices, because the volume of a claim never changes.
+  bool is_surplus(Pv volume) const {
+    const Ptr<Pvc> claim = claims_.get(claim_key(volume));
+    return claim->uid() == volume.spec().claim_ref().uid() && has_other_volume(*claim, volume);
+  }
+
   Task<Result<std::string>> phase_of(Ptr<Pv> volume, Outcome* outcome) {
     const std::string& uid = volume->spec().claim_ref().uid();
     if (uid.empty()) co_return std::string("Available");
     const NamespacedName claim = claim_key(*volume);
-    if (claims_.get(claim)->uid() == uid) co_return std::string("Bound");
-    if (volume->status().phase() == "Released" || claim.ns.empty() || claim.name.empty()) {
-      co_return std::string("Released");
+    const std::string phase(volume->status().phase().str());
+    const std::string released = phase == "Failed" ? phase : "Released";
+    if (is_surplus(*volume)) co_return released;
+    if (const Ptr<Pvc> cached = claims_.get(claim); cached->uid() == uid) {
+      const bool binds =
+          !cached->spec().volume_name().empty() || api::volume_satisfies_claim(*volume, *cached);
+      if (!binds) co_return phase;
+      co_return std::string("Bound");
     }
+    if (phase == released || claim.ns.empty() || claim.name.empty()) co_return released;
     // A released volume may be deleted, so the cache is not enough: it may lack a new claim.
     SKIFF_CO_TRY(const Ptr<Pvc> live, co_await get_live(claims_, claim));
-    if (live->uid() != uid) co_return std::string("Released");
+    if (live->uid() != uid) co_return released;
     // No event follows if the claim is deleted before the cache has listed it.
     outcome->requeue_after = kClaimCacheRecheck;
     co_return std::string("Bound");

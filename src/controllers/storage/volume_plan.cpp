@@ -49,13 +49,20 @@ bool prebound_to(Pv volume, Pvc claim) {
          (ref.uid().empty() || ref.uid() == claim.uid());
 }
 
+bool has_other_volume(Pvc claim, Pv volume) {
+  return !claim.spec().volume_name().empty() && claim.spec().volume_name() != volume.name();
+}
+
 Ptr<Pv> best_volume(Pvc claim, std::span<const Ptr<Pv>> volumes, corev1::Node node) {
-  const auto requested = api::storage_size(claim.spec().resources().requests());
+  const auto modes = [&](auto spec) { return node.is_set() ? 0 : spec.access_modes().size(); };
+  const auto rank = [&](Pv volume) { return std::pair(modes(volume.spec()), capacity_of(volume)); };
+  const std::pair requested(modes(claim.spec()),
+                            api::storage_size(claim.spec().resources().requests()));
   Ptr<Pv> best;
   for (const Ptr<Pv>& volume : volumes) {
     if (volume->deleting()) continue;
     if (volume->spec().has_claim_ref()) {
-      if (prebound_to(*volume, claim)) return volume;
+      if (prebound_to(*volume, claim) && api::volume_satisfies_claim(*volume, claim)) return volume;
       continue;
     }
     if (!api::volume_matches_claim(*volume, claim)) continue;
@@ -63,9 +70,8 @@ Ptr<Pv> best_volume(Pvc claim, std::span<const Ptr<Pv>> volumes, corev1::Node no
         !api::volume_allows_node(volume->json(), node.labels().json(), node.name())) {
       continue;
     }
-    const auto size = capacity_of(*volume);
-    if (size <= requested) return volume;  // no smaller one satisfies the PVC
-    if (!best || size < capacity_of(*best)) best = volume;
+    if (rank(*volume) == requested) return volume;  // no better one satisfies the PVC
+    if (!best || rank(*volume) < rank(*best)) best = volume;
   }
   return best;
 }
@@ -105,8 +111,11 @@ Document<corev1::PersistentVolumeClaimStatus> bound_status(Pvc claim, Pv volume)
     status.edit().set_current_volume_attributes_class_name(spec.volume_attributes_class_name());
   }
   status.edit().set_phase("Bound").set_access_modes(spec.access_modes());
-  // During expansion, keep the old capacity until the node has resized the file system.
-  if (!was_bound || !spec.has_csi()) status.edit().set_capacity(spec.capacity());
+  if (was_bound) return status;  // whoever expands the volume reports the new capacity
+  status.edit().set_capacity(spec.capacity());
+  // The file system has yet to be expanded.
+  const std::string& size = volume.annotations()["volume.alpha.kubernetes.io/pre-resize-capacity"];
+  if (api::Quantity::parse(size)) status.edit().capacity().set("storage", Value(size));
   return status;
 }
 

@@ -34,10 +34,12 @@ inline constexpr const char* kProvisionedBy = "pv.kubernetes.io/provisioned-by";
 api::NamespacedName claim_key(Pv volume);
 // Returns true if the PV is pre-bound to this PVC by name and, if set, UID.
 bool prebound_to(Pv volume, Pvc claim);
+// Whether the PVC names another volume than this one.
+bool has_other_volume(Pvc claim, Pv volume);
 
-// Returns a PV pre-bound to the PVC, else the smallest available one that satisfies it, else null.
-// Pre-bound PVs must come first in `volumes`. `node` is the pod's node, or unset to ignore
-// topology.
+// Of the PVs that satisfy the PVC, returns one that is pre-bound to it, else the smallest available
+// one, else null. Pre-bound PVs must come first in `volumes`. `node` is the pod's node. If it is
+// unset, topology is ignored, and few access modes count before a small size.
 Ptr<Pv> best_volume(Pvc claim, std::span<const Ptr<Pv>> volumes, corev1::Node node);
 
 // The two halves of a binding, and the status of a PVC that has this volume.

@@ -5,26 +5,24 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/editors/networking.hpp"
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/helpers/default_class.hpp"
 #include "skiff/api/views/scheduling.hpp"
 #include "strategy/strategy.hpp"
 
 namespace skiff::registry::admission {
 namespace {
 
-// Returns the newest class whose `annotation` is "true", breaking ties by name; "" if none.
+constexpr std::string_view kDefaultIngressClassAnnotations[] = {
+    "ingressclass.kubernetes.io/is-default-class"};
+
 std::string default_class(const Core& core, std::string_view group, std::string_view plural,
-                          std::string_view annotation) {
-  std::string chosen, latest;
+                          std::span<const std::string_view> annotations) {
+  std::vector<api::Ptr<api::metav1::PartialObjectMetadata>> classes;
   for (const ItemPtr& item : core.all(group, plural, "")) {
     if (item->value.find("is-default-class") == std::string::npos) continue;  // saves parsing
-    const ObjectPtr object = object_of(item);
-    const auto metadata = api::object_meta(object->root());
-    if (metadata.annotations()[annotation] != "true") continue;
-    if (!chosen.empty() && metadata.creation_timestamp() <= latest) continue;
-    chosen = metadata.name();
-    latest = metadata.creation_timestamp();
+    classes.emplace_back(object_of(item));
   }
-  return chosen;
+  return api::default_class(classes, annotations);
 }
 
 }  // namespace
@@ -67,12 +65,9 @@ Result<void> protect_storage(Call& call, Value& doc) {
 
 Result<void> default_storage_class(Call& call, Value& doc) {
   const auto claim = api::edit<api::corev1::PersistentVolumeClaim>(doc);
-  if (claim.view().spec().has_storage_class_name() ||
-      claim.view().annotations().contains("volume.beta.kubernetes.io/storage-class")) {
-    return {};
-  }
+  if (!api::takes_default_class(claim.view())) return {};
   const std::string chosen = default_class(call.core, "storage.k8s.io", "storageclasses",
-                                           "storageclass.kubernetes.io/is-default-class");
+                                           api::kDefaultStorageClassAnnotations);
   if (!chosen.empty()) claim.spec().set_storage_class_name(chosen);
   return {};
 }
@@ -84,7 +79,7 @@ Result<void> default_ingress_class(Call& call, Value& doc) {
     return {};
   }
   const std::string chosen = default_class(call.core, "networking.k8s.io", "ingressclasses",
-                                           "ingressclass.kubernetes.io/is-default-class");
+                                           kDefaultIngressClassAnnotations);
   if (!chosen.empty()) ingress.spec().set_ingress_class_name(chosen);
   return {};
 }
