@@ -90,12 +90,21 @@ Task<Result<void>> AggregatorProxy::delegate(std::unique_ptr<Context>* context,
     co_return Error{Code::unavailable,
                     "error trying to reach service: " + response.error().message};
   }
+  if (http::is_upgrade_request(c.request))
+    SKIFF_CO_CHECK(check_upgrade_status((*response)->status()));
   if ((*response)->status() == 101) {
     co_return co_await relay_upgrade(env_.clock, context, std::move(*response), exchange);
   }
   http::Response head = forwarded_response_headers(**response);
+  // The client would send its credentials to the new address (CVE-2022-3172).
+  const bool redirects = head.status / 100 == 3 && head.headers.has("Location");
+  if (redirects) head = http::Response::text(502, "an aggregated API server may not redirect\n");
   finish_response(c, head);
   metrics_.record(c, head.status, begin);
+  if (redirects) {
+    exchange->respond(std::move(head));
+    co_return Result<void>();
+  }
   context->reset();  // a watch may last for days
   ProxyLocation no_rewriting;
   co_return co_await send_response(response->get(), std::move(head), std::move(no_rewriting),

@@ -59,10 +59,6 @@ Value options_document(const Context& c) {
 Task<Result<void>> forward_error(Context* c, http::ResponseStream* reply,
                                  http::Exchange* exchange) {
   SKIFF_CO_TRY(std::string text, co_await reply->read_all(kMaxErrorBytes));
-  if (reply->status() < 400) {
-    co_return Error{Code::internal,
-                    "invalid upgrade response: status code " + std::to_string(reply->status())};
-  }
   http::Response response = http::Response::text(reply->status(), std::move(text));
   const std::string_view type = reply->headers().get("Content-Type");
   if (!type.empty()) response.headers.set("Content-Type", std::string(type));
@@ -115,6 +111,7 @@ Task<Result<void>> ConnectHandler::serve(std::unique_ptr<Context>* context,
   if (!response) {
     co_return Error{Code::internal, "error dialing backend: " + response.error().message};
   }
+  SKIFF_CO_CHECK(check_upgrade_status((*response)->status()));
   if ((*response)->status() != 101) co_return co_await forward_error(&c, response->get(), exchange);
   co_return co_await relay_upgrade(env_.clock, context, std::move(*response), exchange);
 }

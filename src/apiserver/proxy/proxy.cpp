@@ -231,6 +231,7 @@ Task<Result<void>> ProxyHandler::serve(std::unique_ptr<Context>* context,
     co_return Error{Code::unavailable,
                     "error trying to reach service: " + response.error().message};
   }
+  if (upgrade) SKIFF_CO_CHECK(check_upgrade_status((*response)->status()));
   if ((*response)->status() == 101) {
     co_return co_await relay_upgrade(env_.clock, context, std::move(*response), exchange);
   }

@@ -1,5 +1,7 @@
 #include "proxy/upgrade.hpp"
 
+#include <fmt/format.h>
+
 #include "skiff/base/text.hpp"
 #include "skiff/http/websocket.hpp"
 
@@ -14,6 +16,11 @@ http::Headers upgrade_headers(const http::Headers& given) {
     }
   }
   return out;
+}
+
+Result<void> check_upgrade_status(int status) {
+  if (status == 101 || status >= 400) return {};
+  return Error{Code::internal, fmt::format("invalid upgrade response: status code {}", status)};
 }
 
 Task<Result<void>> relay_upgrade(Clock* clock, std::unique_ptr<Context>* context,
