@@ -70,10 +70,21 @@ api::Value test_mirror(const std::string& id, const std::string& node, const std
   return std::move(pod).release();
 }
 
+// NodeRestriction requires the Node as the owner.
+Task<Result<api::ObjectPtr>> create_owned_by_node(client::Client* client, api::Value pod) {
+  const client::Ref node_ref =
+      client::resources::kNodes.at("", api::corev1::Pod(pod).spec().node_name());
+  SKIFF_CO_TRY(const api::ObjectPtr node, co_await client->get(node_ref));
+  const auto owner = api::edit<api::corev1::Pod>(pod).metadata().owner_references().add();
+  owner.set_api_version("v1").set_kind("Node").set_name(node->name()).set_uid(node->uid());
+  owner.set_controller(true);
+  auto creating = client->create(client::resources::kPods.in(kTestPodNamespace), std::move(pod));
+  co_return co_await std::move(creating);
+}
+
 Task<void> create_test_mirror(Env env, client::Client* client, api::Value pod) {
-  auto creating =
-      with_timeout(*env.clock, kTestObjectTimeout, "waiting",
-                   client->create(client::resources::kPods.in(kTestPodNamespace), std::move(pod)));
+  auto creating = with_timeout(*env.clock, kTestObjectTimeout, "waiting",
+                               create_owned_by_node(client, std::move(pod)));
   const auto created = co_await std::move(creating);
   if (!created)
     log::warn("agent", "failed to add a test pod to the API", {{"error", created.error()}});

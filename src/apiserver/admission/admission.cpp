@@ -311,7 +311,11 @@ std::vector<registry::PluginEntry> ServerAdmission::plugins() {
     return std::make_shared<HooksPlugin<Hooks>>(source, phase);
   };
   const auto restrict_node = [this](AccessChecks& checks, const AdmissionRequest& request) {
-    const std::string node = NodeAuthorizer::node_of(*request.context->user);
+    const User& user = *request.context->user;
+    if (user.name == "system:node:" && std::ranges::count(user.groups, "system:nodes") > 0) {
+      return Result<void>(rejection(request, Code::forbidden, "the node has no name"));
+    }
+    const std::string node = NodeAuthorizer::node_of(user);
     if (node.empty()) return Result<void>();
     return NodeAuthorizer::check_write(registry_.store(), checks, node, request, node == own_node_);
   };

@@ -27,6 +27,13 @@ Error forbidden(const AdmissionRequest& r, const std::string& reason) {
   return rejection(r, Code::forbidden, reason);
 }
 
+// `key` is "pods/NAMESPACE/NAME" or the like. Null if there is no such object.
+template <class T>
+api::Ptr<T> find_core_object(const store::Store& store, const std::string& key) {
+  const auto item = store.get("/core/" + key);
+  return api::Ptr<T>(item ? registry::object_of(*item) : nullptr);
+}
+
 // Labels under kubernetes.io and k8s.io affect scheduling, so a node may set only these on itself.
 bool may_label(std::string_view name) {
   static constexpr std::string_view kNames[] = {"kubernetes.io/hostname",
@@ -91,8 +98,16 @@ Result<void> admit_node(const std::string& node, const AdmissionRequest& r, bool
   return admit_labels(r, is_server_node);
 }
 
+// Covers what referenced_objects() does not: CSIDrivers, Endpoints, tokens and certificates.
+bool needs_api_objects(corev1::Volume volume) {
+  return volume.has_csi() || volume.has_glusterfs() ||
+         !std::ranges::all_of(volume.projected().sources(),
+                              [](auto source) { return source.has_downward_api(); });
+}
+
 // Nodes may create only mirror pods.
-Result<void> admit_new_pod(const std::string& node, const AdmissionRequest& r) {
+Result<void> admit_new_pod(const store::Store& store, const std::string& node,
+                           const AdmissionRequest& r) {
   const Value& pod = *r.object;
   if (!api::object_meta(pod).annotations().contains("kubernetes.io/config.mirror")) {
     return forbidden(r, "a node may only create mirror pods");
@@ -100,26 +115,41 @@ Result<void> admit_new_pod(const std::string& node, const AdmissionRequest& r) {
   if (corev1::Pod(pod).spec().node_name() != node) {
     return forbidden(r, "a node may only create pods for itself");
   }
-  for (const auto owner : api::object_meta(pod).owner_references()) {
-    if (owner.kind() != "Node" || owner.name() != node)
-      return forbidden(r, "a mirror pod may only be owned by its node");
+  // A workload would adopt a pod that has no controller.
+  const auto owners = api::object_meta(pod).owner_references();
+  const auto owner = owners[0];
+  if (owners.size() != 1 || owner.api_version() != "v1" || owner.kind() != "Node" ||
+      owner.name() != node || !owner.controller() || owner.block_owner_deletion() ||
+      owner.uid() != find_core_object<corev1::Node>(store, "nodes/" + node)->uid()) {
+    return forbidden(r,
+                     "a mirror pod must have its Node as its controller and only owner, without "
+                     "blockOwnerDeletion");
   }
   // A claim from a template appears in referenced_objects() only once a controller has created it.
-  if (!referenced_objects(pod).empty() || !corev1::Pod(pod).spec().resource_claims().empty()) {
+  const auto spec = corev1::Pod(pod).spec();
+  if (!referenced_objects(pod).empty() || !spec.resource_claims().empty() ||
+      std::ranges::any_of(spec.volumes(), needs_api_objects)) {
     return forbidden(r,
-                     "a mirror pod may not reference Secrets, ConfigMaps, ServiceAccounts, PVCs or "
-                     "ResourceClaims");
+                     "a mirror pod may not reference Secrets, ConfigMaps, ServiceAccounts, PVCs, "
+                     "CSI drivers or other API objects");
   }
   return {};
 }
 
-Result<void> admit_pod(const std::string& node, const AdmissionRequest& r) {
-  if (r.target->subresource == "eviction") return {};  // authorized by the pod's name
-  if (!r.old) return admit_new_pod(node, r);
-  const corev1::Pod old(*r.old);
+Result<void> admit_pod(const store::Store& store, const std::string& node,
+                       const AdmissionRequest& r) {
+  const std::string& subresource = r.target->subresource;
+  if (subresource.empty() && !r.old) return admit_new_pod(store, node, r);
+  api::Ptr<corev1::Pod> evicted;
+  if (subresource == "eviction") {
+    evicted = find_core_object<corev1::Pod>(store, "pods/" + r.target->ns + "/" + r.name());
+  } else if (r.object && subresource != "status") {
+    return forbidden(r, "a node may only change the status of a pod");
+  }
+  const corev1::Pod old = r.old ? corev1::Pod(*r.old) : *evicted;
   if (old.spec().node_name() != node)
     return forbidden(r, "node \"" + node + "\" may only modify pods that are bound to it");
-  if (!r.object) return {};
+  if (subresource != "status") return {};
   const corev1::Pod updated(*r.object);
   // Labels could attract a Service's traffic to its pod, and claims would let it read those of
   // others.
@@ -192,14 +222,16 @@ Result<void> admit_token(store::Store& store, AccessChecks& checks, const std::s
                          const AdmissionRequest& r) {
   const auto spec = authenticationv1::TokenRequest(*r.object).spec();
   const auto bound = spec.bound_object_ref();
-  const auto item = store.get("/core/pods/" + r.target->ns + "/" + bound.name());
-  const api::ObjectPtr pod = item ? registry::object_of(*item) : nullptr;
-  if (bound.kind() != "Pod" || !pod || corev1::Pod(pod->root()).spec().node_name() != node) {
-    return forbidden(r, "a node may only request tokens that are bound to one of its pods");
+  const auto pod =
+      find_core_object<corev1::Pod>(store, "pods/" + r.target->ns + "/" + bound.name());
+  if (bound.api_version() != "v1" || bound.kind() != "Pod" || bound.uid() != pod->uid() ||
+      pod->spec().node_name() != node) {
+    return forbidden(
+        r, "a node may only request tokens that are bound to one of its pods by name and UID");
   }
   if (spec.audiences().size() > 1) return forbidden(r, "a node may request at most one audience");
   const std::string& audience = spec.audiences()[0];
-  if (needs_audience(store, corev1::Pod(pod->root()), audience)) return {};
+  if (needs_audience(store, *pod, audience)) return {};
   const Attributes a{.verb = "request-serviceaccounts-token-audience",
                      .resource = audience,
                      .ns = r.target->ns,
@@ -311,7 +343,10 @@ Result<void> NodeAuthorizer::check_write(store::Store& store, AccessChecks& chec
                                          bool is_server_node) {
   const api::Resource& resource = *r.resource;
   if (resource.is("", "nodes")) return admit_node(node, r, is_server_node);
-  if (resource.is("", "pods")) return admit_pod(node, r);
+  if (resource.is("", "pods")) return admit_pod(store, node, r);
+  if (resource.is("", "persistentvolumeclaims") && r.target->subresource != "status") {
+    return forbidden(r, "a node may only change the status of a PVC");
+  }
   if (resource.group.empty() && resource.plural.starts_with("persistentvolume"))
     return admit_storage(r);
   if (resource.group.empty() && r.target->subresource == "token") {
@@ -320,10 +355,12 @@ Result<void> NodeAuthorizer::check_write(store::Store& store, AccessChecks& chec
   if (resource.is("certificates.k8s.io", "podcertificaterequests")) {
     return admit_certificate_of_pod(store, checks, node, r);
   }
-  if (!r.object) return {};
-  const Value& object = *r.object;
-  const bool named_after_node =
-      resource.is("coordination.k8s.io", "leases") || resource.is("storage.k8s.io", "csinodes");
+  const Value& object = r.object ? *r.object : *r.old;
+  const bool lease = resource.is("coordination.k8s.io", "leases");
+  if (lease && r.target->ns != "kube-node-lease") {
+    return forbidden(r, "a node may only modify a Lease in kube-node-lease");
+  }
+  const bool named_after_node = lease || resource.is("storage.k8s.io", "csinodes");
   if (named_after_node && api::object_meta(object).name() != node) {
     return forbidden(r, "node \"" + node + "\" may only modify the object with its own name");
   }

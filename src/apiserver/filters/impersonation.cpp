@@ -2,6 +2,8 @@
 
 #include "filters/authorization.hpp"
 
+#include "skiff/api/codec.hpp"
+#include "skiff/api/editors/meta.hpp"
 #include "skiff/api/feature_gates.hpp"
 #include "skiff/base/text.hpp"
 
@@ -26,27 +28,36 @@ Result<void> read_extra(const http::Headers& headers, User& user) {
   return {};
 }
 
-// The account "system:serviceaccount:NS:NAME" as an object that access is granted to.
-Result<Attributes> account_of(std::string_view user) {
-  const std::string_view rest = user.substr(kAccount.size());
-  const auto colon = rest.find(':');
-  if (colon == std::string_view::npos) {
-    return Error{Code::bad_request, "malformed service account name to impersonate"};
-  }
-  return Attributes{.resource = "serviceaccounts",
-                    .ns = std::string(rest.substr(0, colon)),
-                    .name = std::string(rest.substr(colon + 1))};
+// Whether an object of this core resource may have the namespace and name.
+bool is_object_name(std::string_view resource, std::string_view ns, std::string_view name) {
+  api::Value object;
+  api::edit<api::metav1::PartialObjectMetadata>(object).metadata().set_name(name).set_namespace(
+      api::omit_empty(ns));
+  api::FieldErrors errors;
+  api::validate_metadata(*api::find_resource("", "v1", resource), object, nullptr, errors);
+  return errors.empty();
 }
 
-// Each name, group, UID and extra value is authorized separately.
-Result<std::vector<Attributes>> required_permissions(const User& user) {
-  std::vector<Attributes> out;
-  if (user.name.starts_with(kAccount)) {
-    SKIFF_TRY(Attributes account, account_of(user.name));
-    out.push_back(std::move(account));
-  } else {
-    out.push_back({.resource = "users", .name = user.name});
+// The object that access is granted to: a ServiceAccount for a well-formed
+// "system:serviceaccount:NS:NAME", and otherwise a user.
+Attributes identity_of(const std::string& user) {
+  if (user.starts_with(kAccount)) {
+    std::string_view name = std::string_view(user).substr(kAccount.size());
+    const std::string_view ns = next_token(name, ':');
+    if (!ns.empty() && is_object_name("serviceaccounts", ns, name)) {
+      return {.resource = "serviceaccounts", .ns = std::string(ns), .name = std::string(name)};
+    }
   }
+  return {.resource = "users", .name = user};
+}
+
+bool is_node_user(std::string_view user) {
+  return user.starts_with(kNode) && is_object_name("nodes", "", user.substr(kNode.size()));
+}
+
+// Each name, group, UID and extra value is authorized separately. The name comes first.
+std::vector<Attributes> required_permissions(const User& user) {
+  std::vector<Attributes> out{identity_of(user.name)};
   for (const std::string& group : user.groups) out.push_back({.resource = "groups", .name = group});
   if (!user.uid.empty()) out.push_back({.group = kGroup, .resource = "uids", .name = user.uid});
   for (const auto& [key, values] : user.extra) {
@@ -84,9 +95,9 @@ bool allows_constrained_impersonation(AccessChecks& checks, const User& real,
            });
   };
   const bool only_a_name = permissions.size() == 1;
-  if (impersonated.name.starts_with(kAccount))
+  if (permissions.front().resource == "serviceaccounts")
     return only_a_name && may_impersonate("serviceaccount");
-  if (!impersonated.name.starts_with(kNode))
+  if (!is_node_user(impersonated.name))
     return !has(impersonated.groups, "system:masters") && may_impersonate("user-info");
   if (!only_a_name) return false;
   const std::string node = impersonated.name.substr(kNode.size());
@@ -112,16 +123,16 @@ Result<UserPtr> impersonate(const Context& c, AccessChecks& checks) {
     return Error{Code::bad_request,
                  "requested a group, uid or extra to impersonate without a user"};
   }
-  SKIFF_TRY(const std::vector<Attributes> permissions, required_permissions(*user));
+  const std::vector<Attributes> permissions = required_permissions(*user);
   if (api::feature_enabled("ConstrainedImpersonation") &&
       allows_constrained_impersonation(checks, *real, *user, permissions, attributes_of(c))) {
-    if (user->name.starts_with(kNode)) user->groups = {"system:nodes"};
+    if (is_node_user(user->name)) user->groups = {"system:nodes"};
   } else {
     for (const Attributes& a : permissions) {
       SKIFF_CHECK(checks.require(*real, a));
     }
   }
-  if (user->groups.empty() && user->name.starts_with(kAccount)) {
+  if (user->groups.empty() && permissions.front().resource == "serviceaccounts") {
     user->groups = {"system:serviceaccounts", "system:serviceaccounts:" + permissions.front().ns};
   }
   const bool anonymous = user->name == "system:anonymous";
