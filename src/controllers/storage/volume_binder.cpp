@@ -332,7 +332,7 @@ class PersistentVolumeController final : public LoopController {
     const std::string& uid = volume->spec().claim_ref().uid();
     if (uid.empty()) co_return std::string("Available");
     const NamespacedName claim = claim_key(*volume);
-    const std::string phase(volume->status().phase().str());
+    const std::string& phase = volume->status().phase();
     const std::string released = phase == "Failed" ? phase : "Released";
     if (is_surplus(*volume)) co_return released;
     if (const Ptr<Pvc> cached = claims_.get(claim); cached->uid() == uid) {
