@@ -272,7 +272,7 @@ TEST_CASE("a generated name is retried on conflict in a batch") {
   const ObjectPtr first = create(), second = create();
   CHECK(first->name() != second->name());
   CHECK(first->uid() != second->uid());
-  CHECK((*first)["spec"] == (*second)["spec"]);
+  CHECK((*second)["spec"]["volumes"].size() == 1);  // the token's, with a new random name
 }
 
 TEST_CASE("after a restart, each Event expires by its own age") {
