@@ -11,6 +11,7 @@
 #include "proxy/main.hpp"
 #include "server/controllers.hpp"
 #include "server/gateway_crds.hpp"
+#include "server/host_claims.hpp"
 #include "server/node_access.hpp"
 #include "server/roles.hpp"
 #include "server/warnings.hpp"
@@ -132,6 +133,7 @@ class IngressFeature final : public Feature {
   }
 
   void add_admission_plugins(const ServerContext& server, AdmissionPlugins& out) override {
+    out.push_back(make_host_claim_plugin(*server.env.clock, server.registry.store()));
     out.push_back(make_warning_plugin(server.registry.store()));
   }
 

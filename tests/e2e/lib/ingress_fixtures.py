@@ -38,6 +38,8 @@ class Backend(http.server.BaseHTTPRequestHandler):
             "tls": tls,
             "certificate": bool(tls and self.connection.getpeercert()),
         }
+        if self.path == "/switch":
+            return self.wfile.write(b"HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n")
         if self.path == "/hold":
             self.holding.set()
             self.release.wait(60)

@@ -189,6 +189,65 @@ def client_certificates_are_verified():
     check(status(None, sni="public") == 421, "a connection that was made for another host")
 
 
+def wait_for_event(namespace, name, reason):
+    selector = f"--field-selector=reason={reason},involvedObject.name={name}"
+    wait_for(f"{reason} for {name}", lambda: cluster.json("-n", namespace, "get", "events", selector)["items"])
+
+
+def another_namespace_gets_no_host():
+    def intruder(name, host, annotations=None):
+        out = ingress(name, {"ssl-redirect": "false", **(annotations or {})}, host, "/login", tls=True)
+        out["spec"]["rules"].append({**out["spec"]["rules"][0], "host": f"{name}-{host}"})
+        out["metadata"]["namespace"] = "a"
+        out["metadata"]["annotations"]["skiff.io/hosts-added"] = f"{host}=2000-01-01T00:00:00Z"
+        cluster.apply(out)
+        wait_for(name, lambda: request(f"{name}-{host}", "/login").body["address"] != FIRST)
+
+    def certificate(host):
+        with client_context().wrap_socket(socket.create_connection((NODE, 443), 10), server_hostname=host) as tls:
+            return tls.getpeercert(True)
+
+    original, default = certificate("private"), certificate("unused")
+    cluster.apply(
+        secret("server", {f"tls.{e}": (cluster.data / f"stranger.{e}").read_text() for e in ("crt", "key")}, "a")
+    )
+    intruder("old", "unused")
+    wait_for("its certificate", lambda: certificate("unused") != default)
+    intruder("new", "private")
+    check(request("private", "/login", tls=client_context()).status == 403, "no client certificate is needed")
+    check(request("private", "/login").body["address"] != SECOND, "over HTTP")
+    check(certificate("private") == original, "the Gateway's certificate was replaced")
+    cluster.kubectl("-n", "a", "create", "ingress", "dormant", "--class=other", "--rule=later/login=echo:80")
+    cluster.apply(ingress("later"))
+    intruder("dormant", "later")
+    intruder("snippet", "later", {"server-snippet": "deny all;"})
+    intruder("old", "later")
+    intruder("routed", "paths")
+    for host in "later", "paths":
+        check(request(host, "/login").body["address"] == FIRST, f"{host} is taken or refused")
+    for name in "old", "new", "dormant", "snippet", "routed":
+        wait_for_event("a", name, "HostConflict")
+
+
+def upgrades_carry_no_unchecked_requests():
+    def upgrade(protocol, path="/"):
+        return request("public", path, {"Connection": "Upgrade", "Upgrade": protocol})
+
+    for protocol in "h2c", "websocket, H2C", "HTTP/2.0", "TLS/1.2", "websocket":
+        check(("upgrade" in upgrade(protocol).body["headers"]) == (protocol == "websocket"), protocol)
+        check(upgrade(protocol, "/switch").status == 502, f"the backend has switched from {protocol} to h2c")
+
+
+def an_ingress_that_does_not_fit_is_refused():
+    large = ingress("large", {"allowlist-source-range": "203.0.113.0/24"}, "public", "/admin")
+    large["spec"]["rules"] += ingress("large", path="/" + "a" * 1_100_000)["spec"]["rules"]
+    cluster.kubectl("create", "-f", "-", stdin=json.dumps(large))
+    wait_for("the refusal", lambda: request("public", "/admin").status == 403)
+    wait_for_event("default", "large", "TrafficRefused")
+    cluster.kubectl("delete", "ingress", "large")
+    wait_for("the other Ingress", lambda: request("public").status == 200)
+
+
 def backends_are_verified():
     def policy(hostname):
         target = {"group": "", "kind": "Service", "name": "secure"}
@@ -259,6 +318,9 @@ steps = [
     paths_keep_their_escapes,
     tls_routes_share_a_port_with_https,
     client_certificates_are_verified,
+    another_namespace_gets_no_host,
+    upgrades_carry_no_unchecked_requests,
+    an_ingress_that_does_not_fit_is_refused,
     backends_are_verified,
     a_closing_port_does_not_delay_configuration,
     invalid_objects_are_refused,

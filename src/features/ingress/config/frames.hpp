@@ -5,6 +5,7 @@
 //   {"pools": {NAME: {...}}}   endpoints of the pools named here; null: the pool is gone
 //   {"policies": {NAME: {...}}}   the same for the annotations and credentials of Ingresses
 //   {"tlsSettings": {NAME: {...}}}   the same for the CAs and client certificates of Gateways
+//   {"hostOwners": {HOST: {...}}, "http": 80, "https": 443}   some owners, for the next routes
 //   {"routes": [...], "more": false}   all routes, or with "more" a part of them; the last part
 //                                      also has the "listeners" of all Gateways
 //   {"listen": 443, "tls": true}   with a socket that listens there

@@ -180,6 +180,7 @@ std::vector<PlannedListener*> PlannedGateway::add_listeners(ListenerOwner owner,
     PlannedListener& l = listeners.emplace_back(PlannedListener{this, owner, spec, namespaces});
     l.result.name = spec.name();
     l.settings.host = l.host();
+    l.settings.claimant = {owner.ns(), object.ns()};
     l.tls = spec.protocol() == "HTTPS" || spec.protocol() == "TLS";
     if (spec.protocol() == "TLS") {
       l.settings.mode = spec.tls().mode() == "Passthrough" ? GatewayListener::Mode::pass_through

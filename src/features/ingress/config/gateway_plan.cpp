@@ -94,7 +94,10 @@ GatewayResult rejected_listener_set(const char* reason, const char* message) {
 class Planner {
  public:
   Planner(const GatewayInputs& inputs, const WebPorts& web_ports)
-      : inputs_(inputs), references_(inputs), ports_(web_ports, inputs.allocates_ports) {}
+      : inputs_(inputs),
+        web_ports_(web_ports),
+        references_(inputs),
+        ports_(web_ports, inputs.allocates_ports) {}
 
   Task<GatewayPlan> run() {
     YieldCounter grants(256);
@@ -112,6 +115,10 @@ class Planner {
       co_await add_route(*route);
       co_await yield();
     }
+    refuse_beside_dropped_routes();
+    collect_claims(inputs_.gateways);
+    collect_claims(inputs_.listener_sets);
+    collect_claims(inputs_.routes);
     summarize();
     co_return std::move(plan_);
   }
@@ -175,14 +182,46 @@ class Planner {
     }
   }
 
+  void claim_host(api::ObjectView object, const PlannedListener& l, const std::string& host) {
+    if (l.shared_port != web_ports_.http && l.shared_port != web_ports_.https) return;
+    claimed_[&object.json()][l.gateway->object.ns()].insert(host);
+  }
+
+  template <class T>
+  void collect_claims(const std::vector<Ptr<T>>& objects) {
+    for (const Ptr<T>& object : objects) {
+      for (auto& [gateway_ns, hosts] : claimed_[&object->json()]) {
+        plan_.claims.push_back({object.object(), {object->ns(), gateway_ns}, std::move(hosts)});
+      }
+    }
+  }
+
+  // The namespace's other routes would serve the requests that `route` restricts.
+  void record_dropped(GatewayRoute route) {
+    if (!unsupported_in_route(route).refuses()) return;
+    std::set<std::string>& hosts = dropped_hosts_[route.ns()];
+    for (const std::string& host : route.spec().hostnames()) {
+      hosts.insert(host.starts_with('*') ? "" : host);
+    }
+    if (route.spec().hostnames().empty()) hosts.insert("");
+  }
+
+  void refuse_beside_dropped_routes() {
+    for (Route& route : plan_.routes) {
+      const auto dropped = dropped_hosts_.find(route.ns());
+      if (dropped == dropped_hosts_.end() || route.is_tls_route) continue;
+      route.refused |= route.host.empty() || route.host.starts_with('*') ||
+                       dropped->second.contains("") || dropped->second.contains(route.host);
+    }
+  }
+
   void open_listener(const PlannedListener& l) {
+    claim_host(l.owner, l, l.host());
     for (const std::uint16_t port : ports_of_listener(l)) {
       plan_.ports.emplace(port, l.tls);
       plan_.listeners.emplace_back(l.settings).port = port;
       for (const NamespacedName& secret : l.certificates) {
-        CertificateUse use{secret, {}};
-        if (!l.host().empty()) use.hosts = {l.host()};
-        plan_.certificates.push_back({port, std::move(use)});
+        plan_.certificates.push_back({port, {secret, {l.host()}, l.settings.claimant}});
       }
     }
     if (l.is_open() && !l.client_ca_bundles.empty()) {
@@ -228,7 +267,7 @@ class Planner {
     const std::string resource = "gateway.networking.k8s.io/v1/" + lower(route.kind()) + "s";
     const Activity::View view = activity_of(route, resource);
     AttachedRoute attached;
-    if (!isolate(view, [&] { attached = attach_route(route); })) co_return;
+    if (!isolate(view, [&] { attached = attach_route(route); })) co_return record_dropped(route);
     std::vector<std::string> invalid;
     for (MatchPatterns& match : attached.matches) {
       bool valid = true;
@@ -249,7 +288,9 @@ class Planner {
                         std::to_string(match.match) + "]");
     }
     report_invalid_matches(invalid, attached);
-    isolate(view, [&] { serve_route(route, std::move(attached)); });
+    const bool is_whole = invalid.empty() && attached.rejection.empty();
+    const bool served = isolate(view, [&] { serve_route(route, std::move(attached)); });
+    if (!served || !is_whole) record_dropped(route);
   }
 
   // PartiallyInvalid is only for a route that still serves something.
@@ -287,7 +328,14 @@ class Planner {
     for (ParentResult& parent : out.parents) parent.conditions.push_back(refs);
     out.omission = unsupported_in_route(route).ignored_message();
     std::size_t hosts = 0;
-    for (const auto& attachment : out.attachments) hosts += attachment.second.size();
+    for (const auto& [listener, names] : out.attachments) {
+      hosts += names.size();
+      for (const std::string& host : names) {
+        if (host != listener->host() || std::ranges::count(route.spec().hostnames(), host) != 0) {
+          claim_host(route, *listener, host);
+        }
+      }
+    }
     if (hosts > 0 && !budget_.take(route.ns(), hosts * size_per_host(route))) {
       out.rejection = "The namespace has too many combinations of listeners, hostnames and matches";
     } else if (hosts > 0) {
@@ -396,6 +444,7 @@ class Planner {
   }
 
   const GatewayInputs& inputs_;
+  WebPorts web_ports_;
   GatewayReferences references_;
   PortAssigner ports_;
   std::deque<PlannedGateway> gateways_;  // oldest first
@@ -404,6 +453,9 @@ class Planner {
       listener_set_listeners_;  // by their owner
   NamespaceBudget budget_;
   PatternBudget pattern_budget_;
+  using HostsByNamespace = std::map<std::string, std::set<std::string>, std::less<>>;
+  std::map<const Value*, HostsByNamespace> claimed_;  // by object, then by the Gateway's namespace
+  HostsByNamespace dropped_hosts_;                    // "" stands for all
   GatewayPlan plan_;
 };
 

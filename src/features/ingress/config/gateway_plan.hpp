@@ -13,9 +13,10 @@ struct GatewayPlan {
   std::map<std::uint16_t, bool> ports;   // ports to open, and whether each uses TLS
   struct Certificate {
     std::uint16_t port = 0;
-    CertificateUse use;  // without hosts, it is the port's default
+    CertificateUse use;  // the host "" makes it the port's default
   };
   std::vector<Certificate> certificates;
+  std::vector<HostClaim> claims;  // on the ports that Ingresses use too
   GatewayResults results;
 };
 

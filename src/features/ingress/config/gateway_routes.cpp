@@ -169,6 +169,7 @@ std::vector<Route> routes_of(GatewayRoute object, const std::vector<std::string>
   for (const auto rule : object.spec().rules()) {
     Route base;
     base.name = route_name(object);
+    base.created = object.metadata().creation_timestamp();
     base.is_tls_route = object.kind() == "TLSRoute";
     base.multi_label_wildcard = true;
     base.refused = !unsupported_in_route_rule(rule).restricting.empty();

@@ -31,6 +31,7 @@ struct ParsedIngress {
   networkingv1::IngressSpec spec;
   nginx::Annotations nginx;
   UnsupportedSettings unsupported;
+  std::vector<networkingv1::IngressRule> rules;  // those whose host it may serve
 };
 
 // "" for a resource backend, which is not supported.
@@ -141,19 +142,22 @@ Task<void> check_patterns(const std::vector<Ptr<networkingv1::Ingress>>* ingress
 
 class IngressPlanner {
  public:
-  IngressPlanner(const std::vector<Ptr<networkingv1::Ingress>>& ingresses, const WebPorts& ports)
-      : pending_(ingresses), ports_(ports) {}
+  IngressPlanner(const std::vector<Ptr<networkingv1::Ingress>>& ingresses, HostOwners owners)
+      : pending_(ingresses), ports_(owners.ports) {
+    plan_.owners = std::move(owners);
+  }
 
   // Plans for a few milliseconds, or for one Ingress. Returns false once only finish() remains.
   bool advance() {
     constexpr std::size_t kWorkPerTurn = 100'000;
     for (work_ = 0; work_ < kWorkPerTurn;) {
       if (!pending_.empty()) {
-        isolate_ingress(*pending_.front(), [&] { admit_within_budget(pending_.front()); });
+        const Ptr<networkingv1::Ingress>& next = pending_.front();
+        if (!isolate_ingress(*next, [&] { admit_within_budget(next); })) drop(next);
         pending_ = pending_.subspan(1);
       } else if (added_ < ingresses_.size()) {
         const ParsedIngress& ingress = ingresses_[added_++];
-        isolate_ingress(*ingress.object, [&] { add_ingress(ingress); });
+        if (!isolate_ingress(*ingress.object, [&] { add_ingress(ingress); })) drop(ingress.object);
         work_ += expanded_size(ingress) / 16;
       } else {
         return false;
@@ -163,11 +167,8 @@ class IngressPlanner {
   }
 
   IngressPlan finish() {
-    std::erase_if(plan_.routes,
-                  [&](const Route& r) { return plan_.refused_hosts.contains(r.host); });
-    for (const auto& [host, name] : plan_.refused_hosts) {
-      Route& route = plan_.routes.emplace_back(bare_route(name, host));
-      route.refused = true;
+    for (Route& route : plan_.routes) {
+      route.refused |= route.host.empty() && refused_without_host_.contains(route.ns());
     }
     return std::move(plan_);
   }
@@ -195,24 +196,19 @@ class IngressPlanner {
     };
     if (std::ranges::all_of(patterns_of(*ingress), is_within_budget))
       return admit(ParsedIngress(ingress));
-    const std::string name = "ingress/" + ingress->key().to_string();
-    plan_.oversized.push_back(name);
-    const auto annotations = ingress->annotations().members();
-    if (std::ranges::none_of(annotations,
-                             [](const auto& a) { return is_host_wide(std::string(a.name)); }))
-      return;
-    for (const auto rule : ingress->spec().rules()) {
-      plan_.refused_hosts.emplace(rule.host(), name);
-    }
+    drop(ingress);
+  }
+
+  void drop(const Ptr<networkingv1::Ingress>& ingress) {
+    plan_.dropped.push_back(ingress);
+    refuse_hosts(*ingress);
+    if (ingress->spec().default_backend().is_set()) refused_without_host_.insert(ingress->ns());
   }
 
   void admit(ParsedIngress ingress) {
-    if (!budget_.take(ingress.object->ns(), expanded_size(ingress))) {
-      plan_.oversized.push_back(ingress.name);
-      if (ingress.nginx.client_auth || refuses_whole_host(ingress)) refuse_hosts(ingress);
-      return;
-    }
-    if (refuses_whole_host(ingress)) refuse_hosts(ingress);
+    if (!budget_.take(ingress.object->ns(), expanded_size(ingress))) return drop(ingress.object);
+    ingress.rules = permitted_rules(*ingress.object);
+    if (refuses_whole_host(ingress)) refuse_hosts(*ingress.object);
     if (ingress.nginx.in_use) plan_.policies.emplace(ingress.name, ingress.object);
     std::ranges::move(certificates_of(*ingress.object), std::back_inserter(plan_.certificates));
     if (ingress.nginx.canary) return record_canary(ingress);
@@ -220,14 +216,28 @@ class IngressPlanner {
     ingresses_.push_back(std::move(ingress));
   }
 
-  void refuse_hosts(const ParsedIngress& ingress) {
-    for (const auto rule : ingress.spec.rules())
-      plan_.refused_hosts.emplace(rule.host(), ingress.name);
+  std::vector<networkingv1::IngressRule> permitted_rules(networkingv1::Ingress ingress) const {
+    const Claimant claimant{ingress.ns(), ""};
+    std::vector<networkingv1::IngressRule> out;
+    for (const auto rule : ingress.spec().rules()) {
+      if (plan_.owners.permits(rule.host(), claimant)) out.push_back(rule);
+    }
+    return out;
+  }
+
+  void refuse_hosts(networkingv1::Ingress ingress) {
+    for (const auto rule : permitted_rules(ingress)) {
+      if (rule.host().empty()) {
+        refused_without_host_.insert(ingress.ns());
+      } else {
+        plan_.owners.refuse(rule.host());
+      }
+    }
   }
 
   void record_hosts(const ParsedIngress& ingress) {
     const std::string& ns = ingress.object->ns();
-    for (const auto rule : ingress.spec.rules()) {
+    for (const auto rule : ingress.rules) {
       hosts_.insert(rule.host());
       if (ingress.unsupported.refuses()) continue;
       if (ingress.nginx.client_auth) plan_.client_auth_hosts.emplace(rule.host(), ingress.name);
@@ -241,14 +251,14 @@ class IngressPlanner {
       covers_all_rules = covers_all_rules || tls.hosts().empty();
     }
     if (!covers_all_rules) return;
-    for (const auto rule : ingress.spec.rules()) tls_hosts_.emplace(ns, rule.host());
+    for (const auto rule : ingress.rules) tls_hosts_.emplace(ns, rule.host());
   }
 
   // A canary has no routes of its own. The path "" stands for the default backend.
   void record_canary(const ParsedIngress& ingress) {
     if (ingress.unsupported.refuses()) return;
     const std::string& ns = ingress.object->ns();
-    for (const auto rule : ingress.spec.rules()) {
+    for (const auto rule : ingress.rules) {
       for (const auto path : rule.http().paths()) {
         canaries_.emplace(PathKey(ns, rule.host(), path.path().empty() ? "/" : path.path()),
                           CanaryBackend{ingress.name, pool_of(path.backend(), ns)});
@@ -265,9 +275,10 @@ class IngressPlanner {
            (dot != std::string::npos && tls_hosts_.contains({ns, "*" + host.substr(dot)}));
   }
 
-  Route bare_route(const std::string& name, const std::string& host) const {
+  Route bare_route(const ParsedIngress& ingress, const std::string& host) const {
     Route route;
-    route.name = name;
+    route.name = ingress.name;
+    route.created = ingress.object->metadata().creation_timestamp();
     route.ports = {ports_.http, ports_.https};
     route.host = host;
     return route;
@@ -278,7 +289,7 @@ class IngressPlanner {
                       const std::string& path, networkingv1::IngressBackend backend) const {
     const nginx::Annotations& nginx = ingress.nginx;
     const std::string& ns = ingress.object->ns();
-    Route route = bare_route(ingress.name, host);
+    Route route = bare_route(ingress, host);
     if (!path.empty()) route.path = path;
     route.refused = ingress.unsupported.refuses();
     if (route.refused) return route;
@@ -328,14 +339,14 @@ class IngressPlanner {
   }
 
   void add_ingress(const ParsedIngress& ingress) {
-    for (const auto rule : ingress.spec.rules()) {
+    for (const auto rule : ingress.rules) {
       add_host_redirects(ingress, rule.host());
       for (const auto path : rule.http().paths()) add_path(ingress, rule.host(), path);
     }
     const auto fallback = ingress.spec.default_backend();
     if (!fallback.is_set()) return;
     // The default backend serves unmatched paths on this Ingress's own hosts.
-    for (const auto rule : ingress.spec.rules()) {
+    for (const auto rule : ingress.rules) {
       if (!rule.host().empty()) add(ingress, backend_route(ingress, rule.host(), "", fallback));
     }
     Route route = backend_route(ingress, "", "", fallback);
@@ -368,21 +379,26 @@ class IngressPlanner {
   void add_host_redirects(const ParsedIngress& ingress, const std::string& host) {
     if (ingress.unsupported.refuses()) return;
     if (!ingress.nginx.app_root.empty() && ingress.nginx.app_root != "/") {
-      Route& root = plan_.routes.emplace_back(bare_route(ingress.name, host));
+      Route& root = plan_.routes.emplace_back(bare_route(ingress, host));
       root.exact = true;
       root.redirect.emplace();
       root.redirect_template = "$scheme://$http_host" + ingress.nginx.app_root;
     }
-    if (!ingress.nginx.www_redirect || host.empty() || host.starts_with('*')) return;
-    const std::string alias = host.starts_with("www.") ? host.substr(4) : "www." + host;
-    if (!hosts_.insert(alias).second) return;
-    Route& other = plan_.routes.emplace_back(bare_route(ingress.name, alias));
+    const std::optional<std::string> alias = www_alias(host);
+    if (!ingress.nginx.www_redirect || !alias || !hosts_.insert(*alias).second) return;
+    Route& other = plan_.routes.emplace_back(bare_route(ingress, *alias));
     other.redirect = Redirect{"", host, 0, std::nullopt, kPermanentRedirect};
   }
 
   // Adds `route`, and replaces it by a redirect on the HTTP port if the Ingress requires HTTPS.
   void add(const ParsedIngress& ingress, Route route) {
     const nginx::Annotations& nginx = ingress.nginx;
+    // On the port that the Ingress leaves out, another route would serve its restricted paths.
+    if (nginx.restricts_access() && route.ports.size() == 1) {
+      Route& closed = plan_.routes.emplace_back(route);
+      closed.ports = {route.ports[0] == ports_.http ? ports_.https : ports_.http};
+      closed.refused = true;
+    }
     const bool https_only =
         nginx.force_ssl_redirect ||
         (nginx.ssl_redirect && has_certificate(ingress.object->ns(), route.host));
@@ -406,6 +422,7 @@ class IngressPlanner {
   PatternBudget pattern_budget_;
   std::vector<ParsedIngress> ingresses_;  // without the canaries
   std::set<std::string> hosts_;
+  std::set<std::string, std::less<>> refused_without_host_;  // namespaces
   std::set<HostKey> regex_hosts_, tls_hosts_;
   std::map<PathKey, CanaryBackend> canaries_;  // the oldest for each path
   IngressPlan plan_;
@@ -414,16 +431,16 @@ class IngressPlanner {
 }  // namespace
 
 IngressPlan plan_ingresses(const std::vector<Ptr<networkingv1::Ingress>>& ingresses,
-                           const WebPorts& ports) {
-  IngressPlanner planner(ingresses, ports);
+                           HostOwners owners) {
+  IngressPlanner planner(ingresses, std::move(owners));
   while (planner.advance()) continue;
   return planner.finish();
 }
 
 Task<IngressPlan> plan_ingresses_yielding(std::vector<Ptr<networkingv1::Ingress>> ingresses,
-                                          WebPorts ports) {
+                                          HostOwners owners) {
   co_await check_patterns(&ingresses);
-  IngressPlanner planner(ingresses, ports);
+  IngressPlanner planner(ingresses, std::move(owners));
   while (planner.advance()) co_await yield();
   co_return planner.finish();
 }

@@ -78,7 +78,8 @@ std::vector<CertificateUse> certificates_of(networkingv1::Ingress ingress) {
   std::vector<CertificateUse> out;
   for (const auto tls : ingress.spec().tls()) {
     if (tls.secret_name().empty()) continue;
-    out.push_back({{ingress.ns(), tls.secret_name()}, api::to_vector(tls.hosts())});
+    out.push_back(
+        {{ingress.ns(), tls.secret_name()}, api::to_vector(tls.hosts()), {ingress.ns(), ""}});
   }
   return out;
 }

@@ -4,16 +4,11 @@
 #include <string>
 #include <vector>
 
-#include "config/route.hpp"
+#include "config/host_owners.hpp"
 #include "skiff/api/views/discovery.hpp"
 #include "skiff/base/task.hpp"
 
 namespace skiff::ingress {
-
-struct WebPorts {
-  std::uint16_t http = 80;
-  std::uint16_t https = 443;
-};
 
 // A pool's name says where its endpoints come from: "default/web:80" or "default/web:http".
 // After "@", as in "default/@auth.example:443", is a host name or an IP address that the namespace
@@ -44,24 +39,27 @@ std::vector<std::string> endpoints_of(
 struct CertificateUse {
   NamespacedName secret;
   std::vector<std::string> hosts;
+  Claimant claimant;
 };
 std::vector<CertificateUse> certificates_of(networkingv1::Ingress ingress);
 
 struct IngressPlan {
   std::vector<Route> routes;
   std::vector<CertificateUse> certificates;
-  std::vector<std::string> oversized;  // not served: they exceed their NamespaceBudget
+  // Not served: they exceed a budget of their namespace, or are quarantined. Their hosts are
+  // refused, or other routes would serve the paths that they restrict.
+  std::vector<Ptr<networkingv1::Ingress>> dropped;
   std::map<std::string, Ptr<networkingv1::Ingress>>
       policies;  // the Ingress of each policy that routes name
-  // Some restrictions cover every Ingress of a host. These give the name of the responsible route.
+  // Client certificates cover every Ingress of a host. This gives the name of their policy.
   std::map<std::string, std::string> client_auth_hosts;
-  std::map<std::string, std::string> refused_hosts;  // the restriction is not implemented
+  HostOwners owners;  // with the hosts that are refused
 };
-// `ingresses` are those that skiff serves, oldest first.
+// `ingresses` are those that skiff serves, oldest first. Rules for others' hosts are left out.
 IngressPlan plan_ingresses(const std::vector<Ptr<networkingv1::Ingress>>& ingresses,
-                           const WebPorts& ports);
+                           HostOwners owners);
 // The same, but lets other tasks run between Ingresses.
 Task<IngressPlan> plan_ingresses_yielding(std::vector<Ptr<networkingv1::Ingress>> ingresses,
-                                          WebPorts ports);
+                                          HostOwners owners);
 
 }  // namespace skiff::ingress

@@ -17,6 +17,19 @@ namespace skiff::ingress {
 
 using Fields = std::vector<std::pair<std::string, std::string>>;
 
+struct WebPorts {
+  std::uint16_t http = 80;
+  std::uint16_t https = 443;
+  bool operator==(const WebPorts&) const = default;
+};
+
+// Who wants to serve a host (host_owners.hpp).
+struct Claimant {
+  std::string ns;
+  std::string gateway_ns;  // of the Gateway through which it does; "" for an Ingress
+  bool operator==(const Claimant&) const = default;
+};
+
 struct HeaderChanges {
   Fields set, add;
   std::vector<std::string> remove;
@@ -70,6 +83,7 @@ inline constexpr std::string_view kPatternStart = "(?i)(?:", kPatternEnd = ").*"
 
 struct Route {
   std::string name;                   // the source object, for the log: "ingress/default/web"
+  std::string created;                // its creationTimestamp
   std::vector<std::uint16_t> ports;   // that it is served on
   std::string host;                   // "shop.example", "*.shop.example", or "" for every host
   bool multi_label_wildcard = false;  // "*" stands for any number of labels, not for one
@@ -131,6 +145,7 @@ struct GatewayListener {
   Mode mode = Mode::http;
   ClientCertificates client_certificates = ClientCertificates::ignored;
   std::string client_ca;  // names TlsSettings
+  Claimant claimant;
   bool operator==(const GatewayListener&) const = default;
 };
 
@@ -164,7 +179,7 @@ struct Pool {
 };
 using Pools = std::map<std::string, Pool>;
 
-// A certificate and its SNI names. Without names, it is the default for these ports.
+// A certificate and its SNI names. With the name "", it is the default for these ports.
 struct ServerIdentity {
   std::vector<std::uint16_t> ports;
   std::vector<std::string> names;

@@ -123,6 +123,7 @@ constexpr std::pair<const char*, std::string Credentials::*> kCredentialFields[]
 
 Value to_value(const Route& route) {
   Value out = Value::object({{"name", route.name},
+                             {"created", route.created},
                              {"ports", list_of(route.ports)},
                              {"host", route.host},
                              {"multiLabelWildcard", route.multi_label_wildcard},
@@ -169,6 +170,7 @@ Value to_value(const Route& route) {
 Route route_from(const Value& value) {
   Route route;
   route.name = value["name"].as_string();
+  route.created = value["created"].as_string();
   route.ports = ports_from(value["ports"]);
   route.host = value["host"].as_string();
   route.multi_label_wildcard = value["multiLabelWildcard"].as_bool();
@@ -211,14 +213,18 @@ Value to_value(const GatewayListener& listener) {
                         {"host", listener.host},
                         {"mode", static_cast<int>(listener.mode)},
                         {"clientCertificates", static_cast<int>(listener.client_certificates)},
-                        {"clientCA", listener.client_ca}});
+                        {"clientCA", listener.client_ca},
+                        {"ns", listener.claimant.ns},
+                        {"gatewayNs", listener.claimant.gateway_ns}});
 }
 
 GatewayListener listener_from(const Value& value) {
-  return {static_cast<std::uint16_t>(value["port"].as_int()), value["host"].as_string(),
+  return {static_cast<std::uint16_t>(value["port"].as_int()),
+          value["host"].as_string(),
           static_cast<GatewayListener::Mode>(value["mode"].as_int()),
           static_cast<GatewayListener::ClientCertificates>(value["clientCertificates"].as_int()),
-          value["clientCA"].as_string()};
+          value["clientCA"].as_string(),
+          {value["ns"].as_string(), value["gatewayNs"].as_string()}};
 }
 
 Value to_value(const TlsSettings& settings) {

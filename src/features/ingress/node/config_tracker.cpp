@@ -1,10 +1,13 @@
 #include "node/config_tracker.hpp"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 
 #include "config/namespace_budget.hpp"
 #include "skiff/base/activity.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/base/pacer.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/tls.hpp"
 #include "skiff/ingress/support.hpp"
@@ -17,7 +20,7 @@ namespace {
 template <class T>
 bool affects_routes(const Ptr<T>& before, const Ptr<T>& now) {
   return !before || !now || before->uid() != now->uid() || before->spec() != now->spec() ||
-         before->annotations() != now->annotations();
+         before->annotations() != now->annotations() || before->deleting() != now->deleting();
 }
 
 // Adds a frame {key: {name: value}} for the entries that differ from `sent`, and updates `sent`.
@@ -67,10 +70,12 @@ ConfigTracker::ConfigTracker(Env env, client::Client& client, client::InformerFa
       secrets_(env, client, client::resources::kSecrets, [this] { mark_credentials_stale(); }),
       config_maps_(env, client, client::resources::kConfigMaps,
                    [this] { mark_credentials_stale(); }),
-      gateways_(env, client, informers, [this] {
-        routes_stale_ = true;
-        on_change_();
-      }) {
+      gateways_(env, client, informers,
+                [this] {
+                  routes_stale_ = true;
+                  on_change_();
+                }),
+      events_(env, client, "ingress-proxy") {
   const auto mark_routes_stale = [this](const auto& before, const auto& now) {
     if (!affects_routes(before, now)) return;
     routes_stale_ = true;
@@ -85,10 +90,13 @@ void ConfigTracker::mark_credentials_stale() {
   on_change_();
 }
 
-Task<void> ConfigTracker::wait_synced() {
+Task<void> ConfigTracker::start(TaskGroup* group) {
+  events_.start(*group);
   co_await ingresses_.wait_synced();
   co_await classes_.wait_synced();
   co_await pools_.wait_synced();
+  group->spawn("gateways", gateways_.run(group));
+  co_await gateways_.wait_synced();
 }
 
 std::vector<Ptr<networkingv1::Ingress>> ConfigTracker::served_ingresses() const {
@@ -104,9 +112,19 @@ std::vector<Ptr<networkingv1::Ingress>> ConfigTracker::served_ingresses() const 
 
 Task<void> ConfigTracker::refresh(TaskGroup* group) {
   if (std::exchange(routes_stale_, false)) {
-    Task<IngressPlan> planning = plan_ingresses_yielding(served_ingresses(), web_ports_);
-    IngressPlan served = co_await std::move(planning);
+    std::vector<Ptr<networkingv1::Ingress>> ingresses = served_ingresses();
     GatewayPlan gateways = co_await gateways_.plan(web_ports_);
+    std::vector<HostClaim> claims = std::exchange(gateways.claims, {});
+    YieldCounter work(2000);
+    for (const auto& ingress : ingresses) {
+      claims.push_back({ingress.object(), {ingress->ns(), ""}, claimed_hosts(*ingress)});
+      if (work.add(claims.back().hosts.size())) co_await yield();
+    }
+    Task<HostAssignment> assigning = assign_hosts(std::move(claims), web_ports_);
+    HostAssignment hosts = co_await std::move(assigning);
+    for (const auto& conflict : hosts.conflicts) report_conflict(*conflict.object, conflict.host);
+    auto planning = plan_ingresses_yielding(std::move(ingresses), std::move(hosts.owners));
+    IngressPlan served = co_await std::move(planning);
     refresh_routes(std::move(served), std::move(gateways), *group);
   }
   if (std::exchange(credentials_stale_, false)) {
@@ -117,42 +135,48 @@ Task<void> ConfigTracker::refresh(TaskGroup* group) {
   pools_.refresh();
 }
 
-void ConfigTracker::log_refused_hosts(const std::map<std::string, std::string>& hosts) {
-  for (const auto& [host, route] : hosts) {
-    if (refused_hosts_.contains(host)) continue;
-    log::warn("ingress",
-              "refusing all Ingresses of a host: a host-wide restriction is invalid or not "
-              "implemented",
-              {{"host", host}, {"route", route}});
-  }
-  refused_hosts_ = hosts;
+bool ConfigTracker::is_new_report(const std::string& key) {
+  constexpr std::size_t kMaxRemembered = 1000;
+  if (reported_.size() >= kMaxRemembered) reported_.clear();
+  return reported_.insert(key).second;
+}
+
+void ConfigTracker::report_conflict(const api::Object& object, const std::string& host) {
+  if (!is_new_report(object.uid() + host)) return;
+  events_.event(object, "Warning", "HostConflict",
+                fmt::format("failed to serve {}: another namespace has named this host first; its "
+                            "owner can share it with the annotation {}",
+                            host, kSharedHostsAnnotation));
+}
+
+// Budgets depend on the node's memory, so the controller cannot report this.
+void ConfigTracker::report_dropped(networkingv1::Ingress ingress) {
+  log_oversized("ingress/" + ingress.key().to_string());
+  if (!is_new_report(ingress.uid())) return;
+  events_.event(ingress, "Warning", "TrafficRefused",
+                "skiff's ingress proxy refuses this traffic because the namespace's Ingresses are "
+                "too large, or this one is quarantined");
 }
 
 void ConfigTracker::log_oversized(const std::string& object) {
-  constexpr std::size_t kMaxRemembered = 1000;
-  if (oversized_.size() >= kMaxRemembered) oversized_.clear();
-  if (!oversized_.insert(object).second) return;
+  if (!is_new_report(object)) return;
   log::error("ingress", "failed to serve an object: it expands to too much proxy configuration",
              {{"object", object}});
 }
 
 void ConfigTracker::refresh_routes(IngressPlan served, GatewayPlan plan, TaskGroup& group) {
-  routes_ = std::move(served.routes);
+  routes_ = std::move(plan.routes);
   policy_ingresses_ = std::move(served.policies);
   client_auth_hosts_ = std::move(served.client_auth_hosts);
-  log_refused_hosts(served.refused_hosts);
-  for (const std::string& name : served.oversized) log_oversized(name);
-  certificates_.clear();
+  owners_ = std::move(served.owners);
+  for (const auto& ingress : served.dropped) report_dropped(*ingress);
+  certificates_ = std::move(plan.certificates);
   for (CertificateUse& use : served.certificates) {
-    certificates_.push_back({std::move(use), {web_ports_.https}, false});
+    certificates_.push_back({web_ports_.https, std::move(use)});
   }
   ports_.clear();
-  if (!routes_.empty()) ports_ = {{web_ports_.http, false}, {web_ports_.https, true}};
-  std::ranges::move(plan.routes, std::back_inserter(routes_));
-  for (GatewayPlan::Certificate& c : plan.certificates) {
-    const bool is_default = c.use.hosts.empty();
-    certificates_.push_back({std::move(c.use), {c.port}, is_default});
-  }
+  if (!served.routes.empty()) ports_ = {{web_ports_.http, false}, {web_ports_.https, true}};
+  std::ranges::move(served.routes, std::back_inserter(routes_));
   ports_.merge(plan.ports);
   listeners_ = std::move(plan.listeners);
   tls_sources_ = std::move(plan.tls);
@@ -169,7 +193,7 @@ void ConfigTracker::track_objects(TaskGroup& group) {
     if (source.client_certificate) secrets.insert(*source.client_certificate);
   }
   config_maps_.track(config_maps, group);
-  for (const Certificate& c : certificates_) secrets.insert(c.use.secret);
+  for (const auto& c : certificates_) secrets.insert(c.use.secret);
   for (const auto& [policy, ingress] : policy_ingresses_) {
     for (const std::string& name : nginx::parse_annotations(*ingress).secrets()) {
       secrets.insert({ingress->ns(), name});
@@ -226,7 +250,7 @@ void ConfigTracker::refresh_policies() {
       if (secret) bytes += secret->json().footprint();
     }
     if (!budget.take(ingress->ns(), bytes)) {
-      log_oversized(name);
+      report_dropped(*ingress);
       continue;
     }
     if (previous_inputs[name] == inputs) {
@@ -285,15 +309,17 @@ void ConfigTracker::refresh_identities() {
   identities_ = {default_identity_};
   NamespaceBudget budget;
   const ServerIdentity* previous = nullptr;
-  for (const Certificate& c : certificates_) {
+  std::vector<Claimant> claimants(1);  // of each identity
+  for (const auto& c : certificates_) {
     const ServerIdentity* pair = key_pair(c.use.secret);
     if (pair == nullptr) continue;
-    const auto& names = c.use.hosts.empty() && !c.is_default ? pair->names : c.use.hosts;
-    if (names.empty() && !c.is_default) continue;
+    std::vector<std::string> names = c.use.hosts.empty() ? pair->names : c.use.hosts;
+    if (c.use.claimant.gateway_ns.empty()) std::erase(names, "");  // an Ingress sets no default
+    if (names.empty()) continue;
     // Consecutive uses of a Secret, such as a wildcard certificate, share one copy.
     ServerIdentity& last = identities_.back();
     const bool reuses_last =
-        pair == previous && last.ports == c.ports && !last.names.empty() && !names.empty();
+        pair == previous && last.ports[0] == c.port && claimants.back() == c.use.claimant;
     std::size_t bytes = reuses_last ? 0 : pair->certificate_pem.size() + pair->key_pem.size();
     for (const std::string& name : names) bytes += sizeof(std::string) + name.size();
     if (!budget.take(c.use.secret.ns, bytes)) {
@@ -301,10 +327,17 @@ void ConfigTracker::refresh_identities() {
     } else if (reuses_last) {
       last.names.insert(last.names.end(), names.begin(), names.end());
     } else {
-      identities_.push_back({c.ports, names, pair->certificate_pem, pair->key_pem});
+      identities_.push_back({{c.port}, names, pair->certificate_pem, pair->key_pem});
+      claimants.push_back(c.use.claimant);
       previous = pair;
     }
   }
+  std::vector<CertificateOffer> offers;
+  for (std::size_t i = 1; i < identities_.size(); ++i) {
+    if (identities_[i].ports[0] != web_ports_.https) continue;
+    offers.push_back({claimants[i], &identities_[i].names});
+  }
+  assign_certificates(owners_, offers);
 }
 
 ServerIdentity ConfigTracker::generate_default_identity() const {
@@ -316,7 +349,22 @@ ServerIdentity ConfigTracker::generate_default_identity() const {
   leaf.server = true;
   const auto pair = authority.issue(*env_.clock, *env_.random, leaf);
   if (!pair) return {};
-  return {{}, {}, pair->certificate_pem, pair->key_pem};
+  return {{}, {""}, pair->certificate_pem, pair->key_pem};
+}
+
+Task<Result<void>> ConfigTracker::send_owners(
+    const std::function<Task<Result<void>>(Value)>* send) const {
+  constexpr std::size_t kHostsPerFrame = 256;
+  for (auto next = owners_.hosts.begin(); next != owners_.hosts.end();) {
+    Value frame = Value::object({{"http", web_ports_.http}, {"https", web_ports_.https}});
+    for (std::size_t i = 0; i < kHostsPerFrame && next != owners_.hosts.end(); ++i, ++next) {
+      frame.member("hostOwners").set(next->first, to_value(next->second));
+    }
+    Task<Result<void>> sending = (*send)(std::move(frame));
+    SKIFF_CO_CHECK(co_await std::move(sending));
+    co_await yield();
+  }
+  co_return Result<void>();
 }
 
 Task<Result<void>> ConfigTracker::send_changes(std::function<Task<Result<void>>(Value)> send) {
@@ -334,8 +382,10 @@ Task<Result<void>> ConfigTracker::send_changes(std::function<Task<Result<void>>(
   add_differences("policies", policies_, sent_policies_, frames, removals);
   add_differences("tlsSettings", tls_settings_, sent_tls_settings_, frames, removals);
   for (Value& frame : frames) SKIFF_CO_CHECK(co_await send(std::move(frame)));
-  if (sent_routes_ != routes_ || sent_listeners_ != listeners_) {
+  if (sent_routes_ != routes_ || sent_listeners_ != listeners_ || sent_owners_ != owners_) {
     constexpr std::size_t kRoutesPerFrame = 256;
+    SKIFF_CO_CHECK(co_await send_owners(&send));
+    sent_owners_ = owners_;
     sent_routes_.emplace();
     sent_listeners_ = listeners_;
     for (bool more = true; more;) {

@@ -12,6 +12,7 @@
 #include "node/gateway_watcher.hpp"
 #include "node/object_watcher.hpp"
 #include "node/pool_tracker.hpp"
+#include "skiff/client/reconcile.hpp"
 #include "skiff/client/typed_informer.hpp"
 
 namespace skiff::ingress {
@@ -22,7 +23,9 @@ class ConfigTracker {
   ConfigTracker(Env env, client::Client& client, client::InformerFactory& informers, WebPorts ports,
                 std::string cluster_domain, std::function<void()> on_change);
 
-  Task<void> wait_synced();
+  // Starts its tasks in `group`, and waits for the objects. Without the Gateways, an Ingress could
+  // serve their hosts.
+  Task<void> start(TaskGroup* group);
   bool changed() const noexcept { return routes_stale_ || credentials_stale_ || pools_.changed(); }
   // Processes changes, and watches the required Secrets and ConfigMaps in `group`.
   Task<void> refresh(TaskGroup* group);
@@ -30,8 +33,6 @@ class ConfigTracker {
   const std::vector<Route>& routes() const noexcept { return routes_; }
   // The ports to open, and whether each uses TLS.
   const std::map<std::uint16_t, bool>& ports() const noexcept { return ports_; }
-  // Starts the Gateway API informers in `group` once they are needed, and waits for them to sync.
-  Task<void> watch_gateways(TaskGroup* group) { return gateways_.run(group); }
   // Looks up the names of external backends; runs until cancelled.
   Task<void> resolve_names() { return pools_.resolve_names(); }
 
@@ -42,24 +43,21 @@ class ConfigTracker {
   void forget_sent();
 
  private:
-  // A certificate and the ports it is for.
-  struct Certificate {
-    CertificateUse use;
-    std::vector<std::uint16_t> ports;
-    bool is_default = false;  // also the default for other or missing SNI names
-  };
-
   void refresh_routes(IngressPlan served, GatewayPlan plan, TaskGroup& group);
   void refresh_identities();
   void refresh_policies();
   void refresh_tls_settings();
   void track_objects(TaskGroup& group);
   void mark_credentials_stale();
-  void log_refused_hosts(const std::map<std::string, std::string>& hosts);
+  // These record a Warning Event, unless they have done so for the object.
+  void report_conflict(const api::Object& object, const std::string& host);
+  void report_dropped(networkingv1::Ingress ingress);
+  Task<Result<void>> send_owners(const std::function<Task<Result<void>>(Value)>* send) const;
   ServerIdentity generate_default_identity() const;
   std::vector<Ptr<networkingv1::Ingress>> served_ingresses() const;
   // A Secret's key pair and the names in it. Null if the Secret is missing or unusable.
   const ServerIdentity* key_pair(const NamespacedName& key);
+  bool is_new_report(const std::string& key);
   void log_oversized(const std::string& object);
 
   Env env_;
@@ -70,6 +68,7 @@ class ConfigTracker {
   PoolTracker pools_;
   ObjectWatcher secrets_, config_maps_;
   GatewayWatcher gateways_;
+  client::EventRecorder events_;
   ServerIdentity default_identity_;  // used when no certificate matches the SNI name
 
   bool routes_stale_ = true;
@@ -80,13 +79,13 @@ class ConfigTracker {
   std::map<std::string, TlsSource> tls_sources_;
   std::map<std::string, TlsSettings> tls_settings_;
   CaBundles ca_bundles_;
-  std::map<std::string, std::string> refused_hosts_;  // already logged
+  HostOwners owners_;
   std::map<std::string, std::string> client_auth_hosts_;
   std::map<std::string, Ptr<networkingv1::Ingress>> policy_ingresses_;
   std::map<std::string, PolicySource> policies_;
   std::map<std::string, std::vector<api::ObjectPtr>> policy_inputs_;  // Ingress and Secrets
   CertificateRequests certificate_requests_;
-  std::vector<Certificate> certificates_;
+  std::vector<GatewayPlan::Certificate> certificates_;
   std::map<std::uint16_t, bool> ports_;
   std::vector<ServerIdentity> identities_;
   struct CheckedSecret {
@@ -94,13 +93,14 @@ class ConfigTracker {
     std::optional<ServerIdentity> key_pair;
   };
   std::map<NamespacedName, CheckedSecret> checked_secrets_;
-  std::set<std::string> oversized_;  // already logged
+  std::set<std::string> reported_;
 
   std::optional<std::vector<Route>> sent_routes_;
   std::optional<std::vector<ServerIdentity>> sent_identities_;
   CertificateRequests sent_certificate_requests_;
   std::vector<GatewayListener> sent_listeners_;
   std::map<std::string, TlsSettings> sent_tls_settings_;
+  HostOwners sent_owners_;
   Pools sent_pools_;
   std::map<std::string, PolicySource> sent_policies_;
 };

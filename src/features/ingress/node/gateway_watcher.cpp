@@ -38,11 +38,16 @@ Task<void> GatewayWatcher::run(TaskGroup* group) {
   first_page.limit = 1;
   for (;;) {
     const auto listed = co_await client_.list(gateway_resource("gateways"), first_page);
+    had_none_ |=
+        listed ? listed->items.empty()
+               : listed.error().code == Code::not_found || listed.error().code == Code::forbidden;
+    object_changed_.notify_all();
     if (listed) break;
     co_await env_.clock->sleep_for(backoff.next());
   }
   gateways_factory_.start(*group);
-  while (informers_.gateways.size() == 0) co_await object_changed_.wait();
+  co_await informers_.gateways.wait_synced();
+  while (had_none_ && informers_.gateways.size() == 0) co_await object_changed_.wait();
   others_factory_.start(*group);
   co_await informers_.classes.wait_synced();
   co_await informers_.http_routes.wait_synced();
@@ -50,7 +55,12 @@ Task<void> GatewayWatcher::run(TaskGroup* group) {
   co_await informers_.namespaces.wait_synced();
   co_await informers_.wait_for_optional_kinds(env_, &client_);
   ready_ = true;
+  object_changed_.notify_all();
   changed_();
+}
+
+Task<void> GatewayWatcher::wait_synced() {
+  while (!ready_ && !had_none_) co_await object_changed_.wait();
 }
 
 Task<GatewayPlan> GatewayWatcher::plan(WebPorts web_ports) const {

@@ -17,6 +17,8 @@ class GatewayWatcher {
 
   // Waits for the CRDs, then for the first Gateway, before watching the other kinds.
   Task<void> run(TaskGroup* group);
+  // Returns once plan() has the Gateways that existed when run() began.
+  Task<void> wait_synced();
   Task<GatewayPlan> plan(WebPorts web_ports) const;
 
  private:
@@ -28,6 +30,7 @@ class GatewayWatcher {
   client::InformerFactory others_factory_;
   GatewayInformers informers_;
   bool ready_ = false;
+  bool had_none_ = false;
 };
 
 }  // namespace skiff::ingress

@@ -54,9 +54,8 @@ struct ProxyManager::State {
 
   Task<void> run(TaskGroup* tasks) {
     group = tasks;
-    co_await config.wait_synced();
+    co_await config.start(group);
     if (publisher) co_await publisher->adopt_reservations();
-    group->spawn("gateways", config.watch_gateways(group));
     group->spawn("external names", config.resolve_names());
     if (options.pod != nullptr) group->spawn("ingress pod", follow_pod());
     for (bool first = true;; first = false) {

@@ -37,12 +37,19 @@ bool GatewayTls::admits(const GatewayListener& listener, const http::ConnectionI
   return entry.valid;
 }
 
-Verdict GatewayTls::check(const http::Request& request, const Router& router) {
+Verdict GatewayTls::check(const http::Request& request, const Router& router, const Route* route) {
   if (!over_tls(request)) return {};
   const http::ConnectionInfo& connection = *request.connection;
   const GatewayListener* listener =
       router.find_listener(connection.local_port, host_name(request.headers.get("Host")));
   if (listener == nullptr) return {};
+  // An Ingress is no way around client certificates, except that a listener for all hosts does not
+  // cover those that Ingresses name.
+  if (route != nullptr && !route->listener &&
+      (listener->client_certificates != GatewayListener::ClientCertificates::required ||
+       (listener->host.empty() && !route->host.empty()))) {
+    return {};
+  }
   if (!connection.server_name.empty() &&
       router.find_listener(connection.local_port, connection.server_name) != listener) {
     return DirectResponse{421, "This host requires a TLS connection of its own."};

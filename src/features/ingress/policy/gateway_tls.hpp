@@ -25,8 +25,8 @@ class GatewayTls {
   // Whether the client's certificate, or its lack of one, is acceptable to `listener`.
   bool admits(const GatewayListener& listener, const http::ConnectionInfo& connection);
   // Refuses a request on a connection that was made for another listener, or that its listener does
-  // not admit. A connection can outlive the settings that it was made with.
-  Verdict check(const http::Request& request, const Router& router);
+  // not admit. A connection can outlive the settings that it was made with. `route` may be null.
+  Verdict check(const http::Request& request, const Router& router, const Route* route);
 
  private:
   struct Verification {

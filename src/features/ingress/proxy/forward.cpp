@@ -165,9 +165,7 @@ Task<void> Forwarder::forward(RequestState* state) {
   if (route != nullptr) state->log_entry.route = route->name;
   state->admission.request = &state->request;
   state->admission.route = route;
-  Verdict verdict;
-  if (route == nullptr || route->listener)
-    verdict = gateway_tls_.check(state->request, *state->router);
+  Verdict verdict = gateway_tls_.check(state->request, *state->router, route);
   if (!verdict) verdict = direct_response_of(state->admission);
   if (!verdict && (route->restricted || !route->policy.empty())) {
     verdict = co_await access_.admit(&state->admission);
@@ -224,7 +222,7 @@ Task<void> Forwarder::try_endpoints(RequestState* state) {
                                           : transports_.get(state->policy(), *endpoint,
                                                             state->uses_tls(*endpoint));
     state->h2c = (endpoint->h2c || state->backend_settings().http2 || is_grpc(state->request)) &&
-                 !http::is_upgrade_request(state->request);
+                 !forwards_upgrade(state->request);
     if (state->body != nullptr || state->h2c) {
       co_await stream_request(state, std::move(endpoint));
     } else {
@@ -443,8 +441,14 @@ Task<void> Forwarder::relay(RequestState* state, http::ResponseStream* reply) {
 
 // Relays an upgraded connection, such as a WebSocket, in both directions.
 Task<void> Forwarder::proxy_upgrade(RequestState* state, http::ResponseStream* response) {
+  // Otherwise the backend may go on reading requests from the connection.
+  const std::string protocol(response->headers().get("Upgrade"));
+  if (!forwards_upgrade(state->request) || protocol.empty() ||
+      !state->request.headers.has_token("Upgrade", protocol)) {
+    co_return reject(state, 502, "The service switched to a protocol that was not requested.");
+  }
   http::Headers headers = state->headers_for_client(*response);
-  headers.add("Upgrade", std::string(response->headers().get("Upgrade")));
+  headers.add("Upgrade", protocol);
   state->log_entry.status = 101;
   auto client = co_await state->exchange->upgrade(std::move(headers));
   if (!client) co_return;

@@ -77,6 +77,13 @@ class Proxy {
       forwarder_.policies().update(v["policies"]);
     } else if (v.has("tlsSettings")) {
       forwarder_.gateway_tls().update(v["tlsSettings"]);
+    } else if (v.has("hostOwners")) {
+      next_owners_.ports.http = static_cast<std::uint16_t>(v["http"].as_int());
+      next_owners_.ports.https = static_cast<std::uint16_t>(v["https"].as_int());
+      for (const api::Member& host : v["hostOwners"].members()) {
+        next_owners_.hosts.emplace(host.name, host_owner_from(host.value));
+      }
+      co_await yield();
     } else if (v.has("routes")) {
       std::vector<GatewayListener> gateway_listeners;
       for (const api::Value& l : v["listeners"].items())
@@ -85,7 +92,8 @@ class Proxy {
       Task<void> next = v["more"].as_bool()
                             ? yield()  // receiving does not have to suspend
                             : forwarder_.routing().set_routes(std::exchange(next_routes_, {}),
-                                                              std::move(gateway_listeners));
+                                                              std::move(gateway_listeners),
+                                                              std::exchange(next_owners_, {}));
       co_await std::move(next);
     } else if (v.has("listen")) {
       listen(static_cast<std::uint16_t>(v["listen"].as_int()), v["tls"].as_bool(), frame.fd);
@@ -102,8 +110,13 @@ class Proxy {
     for (const ServerIdentity& i : identities_) {
       if (std::find(i.ports.begin(), i.ports.end(), port) == i.ports.end()) continue;
       const http::TlsIdentity identity{i.certificate_pem, i.key_pem};
-      if (i.names.empty()) tls.identity = identity;
-      for (const std::string& name : i.names) tls.by_name.emplace(name, identity);
+      for (const std::string& name : i.names) {
+        if (name.empty()) {
+          tls.identity = identity;
+        } else {
+          tls.by_name.emplace(name, identity);
+        }
+      }
     }
     return tls;
   }
@@ -146,6 +159,7 @@ class Proxy {
   Forwarder forwarder_;
   std::shared_ptr<http::MemoryBudget> budget_ = http::make_memory_budget(kMemoryBudgetBytes);
   std::vector<Route> next_routes_;
+  HostOwners next_owners_;
   std::vector<ServerIdentity> identities_;
   CertificateRequests certificate_requests_;
   std::map<std::uint16_t, Listener> listeners_;

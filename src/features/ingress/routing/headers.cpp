@@ -149,6 +149,14 @@ bool is_looping(const http::Request& request) {
   return hops_of(request) > kMaxHops;
 }
 
+bool forwards_upgrade(const http::Request& request) {
+  if (!http::is_upgrade_request(request)) return false;
+  const std::string protocols = lower(request.headers.get("Upgrade"));
+  return std::ranges::none_of(split_nonempty(protocols, ", \t\""), [](std::string_view name) {
+    return name.starts_with("h2") || name.starts_with("http") || name.starts_with("tls");
+  });
+}
+
 http::Headers request_headers(const http::Request& request, const Route& route,
                               const WeightedBackend& backend) {
   http::Headers out = http::end_to_end_headers(request.headers);
@@ -161,7 +169,7 @@ http::Headers request_headers(const http::Request& request, const Route& route,
   out.add("X-Forwarded-Proto", over_tls(request) ? "https" : "http");
   out.add("X-Real-IP", from.peer_address);
   if (!route.new_host.empty()) out.set("Host", route.new_host);
-  if (http::is_upgrade_request(request)) {
+  if (forwards_upgrade(request)) {
     out.add("Upgrade", std::string(request.headers.get("Upgrade")));
   }
   apply_changes(route.request, out);

@@ -21,6 +21,10 @@ void apply_changes(const HeaderChanges& changes, http::Headers& headers);
 void count_hop(const http::Request& request, http::Headers& outgoing);
 bool is_looping(const http::Request& request);
 
+// Whether the request asks for an upgrade that the backend may see. After one to another version of
+// HTTP, or to TLS, the client could send requests that no route has checked.
+bool forwards_upgrade(const http::Request& request);
+
 // Returns the headers for the backend: removes hop-by-hop and spoofable ones, and adds
 // X-Forwarded-For, -Host, -Port, -Proto and X-Real-IP.
 http::Headers request_headers(const http::Request& request, const Route& route,

@@ -43,13 +43,28 @@ std::string lenient_path(std::string_view path) {
   return normalize_path(out);
 }
 
-bool more_specific(const Route* a, const Route* b) {
-  const auto weight = [](const Route* r) {
+void sort_by_precedence(std::vector<const Route*>& routes) {
+  if (routes.size() < 2) return;
+  std::ranges::stable_sort(routes, {}, &Route::created);
+  std::map<std::string_view, std::string_view> first_namespace;  // by path
+  std::set<const Route*> guards;
+  for (const Route* r : routes) {
+    const bool is_first = first_namespace.emplace(r->path, r->ns()).first->second == r->ns();
+    if (is_first && (r->refused || r->restricted)) guards.insert(r);
+  }
+  std::ranges::stable_sort(routes, std::greater(), [&](const Route* r) {
+    const bool is_guard = guards.contains(r);
     return std::tuple(r->exact, path_length(*r), !r->method.empty(),
                       r->headers.size() + r->header_patterns.size(),
-                      r->query.size() + r->query_patterns.size(), r->refused);
-  };
-  return weight(a) > weight(b);
+                      r->query.size() + r->query_patterns.size(), is_guard && r->refused, is_guard);
+  });
+}
+
+// `listener` and `owner` are those of the requested host, and may be null.
+bool is_eligible(const Route& route, const GatewayListener* listener, const HostOwner* owner) {
+  if (!route.listener) return owner == nullptr || owner->permits(route.ns());
+  return listener != nullptr && listener->host == *route.listener &&
+         (owner == nullptr || owner->permits(route.ns(), listener->claimant.gateway_ns));
 }
 
 // Returns the first result of `find` that is not null, for the host patterns of the Gateway API
@@ -122,8 +137,9 @@ struct Router::Patterns {
 
 Router::~Router() = default;
 
-Router::Router(std::vector<Route> routes, std::vector<GatewayListener> listeners)
-    : routes_(std::move(routes)) {
+Router::Router(std::vector<Route> routes, std::vector<GatewayListener> listeners, HostOwners owners)
+    : routes_(std::move(routes)), owners_(std::move(owners)) {
+  refusal_.refused = true;
   std::erase_if(Patterns::in_use, [](const auto& entry) { return entry.second.expired(); });
   for (Route& route : routes_) {
     // A Gateway's path is written as in a URL. It is decoded only here, as it may not be UTF-8.
@@ -157,8 +173,8 @@ Router::Router(std::vector<Route> routes, std::vector<GatewayListener> listeners
     at.users.http_listeners |= listener.mode == GatewayListener::Mode::http;
   }
   for (auto& [number, port] : ports_) {
-    for (auto& [host, list] : port.hosts) std::ranges::stable_sort(list, more_specific);
-    std::ranges::stable_sort(port.default_backends, more_specific);
+    for (auto& [host, list] : port.hosts) sort_by_precedence(list);
+    sort_by_precedence(port.default_backends);
   }
 }
 
@@ -167,31 +183,37 @@ Router::PortUsers Router::users_of(std::uint16_t number) const {
   return port == ports_.end() ? PortUsers() : port->second.users;
 }
 
+const HostOwner* Router::find_owner(std::uint16_t port, std::string_view host) const {
+  return port == owners_.ports.http || port == owners_.ports.https ? owners_.find(host) : nullptr;
+}
+
 const GatewayListener* Router::find_listener(std::uint16_t number, std::string_view host) const {
   const auto port = ports_.find(number);
   if (port == ports_.end()) return nullptr;
+  const HostOwner* owner = find_owner(number, host);
   return find_by_host(host, [&](std::string_view pattern) -> const GatewayListener* {
     const auto found = port->second.listeners.find(pattern);
-    return found == port->second.listeners.end() ? nullptr : &found->second;
+    if (found == port->second.listeners.end()) return nullptr;
+    const Claimant& by = found->second.claimant;
+    return owner == nullptr || owner->permits(by.ns, by.gateway_ns) ? &found->second : nullptr;
   });
 }
 
 const Route* Router::find_tls_route(const GatewayListener& listener, std::string_view host) const {
   const Hosts& hosts = ports_.at(listener.port).tls_routes;
+  const HostOwner* owner = find_owner(listener.port, host);
   return find_by_host(host, [&](std::string_view pattern) -> const Route* {
     const auto found = hosts.find(pattern);
     if (found == hosts.end()) return nullptr;
     const auto route = std::ranges::find_if(
-        found->second, [&](const Route* r) { return r->listener == listener.host; });
+        found->second, [&](const Route* r) { return is_eligible(*r, &listener, owner); });
     return route == found->second.end() ? nullptr : *route;
   });
 }
 
 bool Router::matches(const Route& route, std::string_view path, const http::Request& request,
                      MatchState& state) const {
-  if (route.listener && (state.listener == nullptr || state.listener->host != *route.listener)) {
-    return false;
-  }
+  if (!is_eligible(route, state.listener, state.owner)) return false;
   const auto known = patterns_.find(&route);
   const Patterns* patterns = known == patterns_.end() ? nullptr : known->second.get();
   if (patterns != nullptr && state.last_tried != nullptr) *state.last_tried = &route;
@@ -239,9 +261,9 @@ const Route* Router::find(std::uint16_t number, const http::Request& request,
   const std::string path = normalize_path(request.path);
   constexpr std::size_t kMaxSteps = 100'000'000;
   MatchState state{Budget(kMaxSteps), last_tried};
-  if (port->second.users.gateways) {
-    state.listener = find_listener(number, host_name(request.headers.get("Host")));
-  }
+  state.host = host_name(request.headers.get("Host"));
+  state.owner = find_owner(number, state.host);
+  if (port->second.users.gateways) state.listener = find_listener(number, state.host);
   const Route* route = find_path(port->second, path, request, state);
   constexpr std::string_view kAmbiguous(";\\\0", 3);
   if (route == nullptr || route->refused || path.find_first_of(kAmbiguous) == std::string::npos) {
@@ -271,8 +293,13 @@ std::vector<std::string> Router::groups(const Route& route, std::string_view pat
 
 const Route* Router::find_path(const Port& port, std::string_view path,
                                const http::Request& request, MatchState& state) const {
-  const std::string host = host_name(request.headers.get("Host"));
+  const std::string& host = state.host;
   const auto find_route = [&](std::string_view pattern, bool multi_label) -> const Route* {
+    if (const auto entry = owners_.hosts.find(pattern);
+        state.owner != nullptr && !multi_label && entry != owners_.hosts.end() &&
+        entry->second.refused && state.owner->permits(entry->second.holder.ns)) {
+      return &refusal_;
+    }
     const auto found = port.hosts.find(pattern);
     if (found == port.hosts.end()) return nullptr;
     return first_match(found->second, path, request, multi_label, state);

@@ -8,7 +8,7 @@
 #include <string_view>
 #include <vector>
 
-#include "config/route.hpp"
+#include "config/host_owners.hpp"
 #include "skiff/base/budget.hpp"
 #include "skiff/http/message.hpp"
 
@@ -24,8 +24,10 @@ std::string host_name(std::string_view authority);
 // The const functions may be called from any thread.
 class Router {
  public:
-  // Among equivalent routes, a refused one takes precedence, otherwise the first.
-  explicit Router(std::vector<Route> routes, std::vector<GatewayListener> listeners = {});
+  // Among equivalent routes, the oldest takes precedence, and then the first. But a refused or
+  // restricted one precedes the others of its namespace.
+  explicit Router(std::vector<Route> routes, std::vector<GatewayListener> listeners = {},
+                  HostOwners owners = {});
   ~Router();
   Router(const Router&) = delete;
   Router& operator=(const Router&) = delete;
@@ -61,8 +63,11 @@ class Router {
   struct Patterns;  // a route's regular expressions
   struct MatchState : Budget {
     const Route** last_tried;
+    std::string host = {};
     const GatewayListener* listener = nullptr;  // of the request's host
+    const HostOwner* owner = nullptr;           // the same
   };
+  const HostOwner* find_owner(std::uint16_t port, std::string_view host) const;
   // These spend the budget of `state` on patterns, which match nothing once it is exceeded.
   bool matches(const Route& route, std::string_view path, const http::Request& request,
                MatchState& state) const;
@@ -72,6 +77,8 @@ class Router {
                            const http::Request& request, bool multi_label, MatchState& state) const;
 
   std::vector<Route> routes_;
+  HostOwners owners_;
+  Route refusal_;  // of the hosts that are refused
   std::map<const Route*, std::unique_ptr<const Patterns>> patterns_;  // of those that have any
   std::map<std::uint16_t, Port> ports_;
 };

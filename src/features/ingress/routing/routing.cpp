@@ -13,9 +13,11 @@ void find_match(const http::Request& request, RouteMatch& match, const Route** l
 
 }  // namespace
 
-Task<void> Routing::set_routes(std::vector<Route> routes, std::vector<GatewayListener> listeners) {
-  auto build = [&routes, &listeners] {
-    return std::make_shared<const Router>(std::move(routes), std::move(listeners));
+Task<void> Routing::set_routes(std::vector<Route> routes, std::vector<GatewayListener> listeners,
+                               HostOwners owners) {
+  auto build = [&routes, &listeners, &owners] {
+    return std::make_shared<const Router>(std::move(routes), std::move(listeners),
+                                          std::move(owners));
   };
   router_ = co_await thread_.run(build);
 }

@@ -20,7 +20,8 @@ class Routing {
       : thread_(thread), matching_(std::move(executor), thread) {}
 
   // Applies to new requests, once it has returned. One call at a time.
-  Task<void> set_routes(std::vector<Route> routes, std::vector<GatewayListener> listeners = {});
+  Task<void> set_routes(std::vector<Route> routes, std::vector<GatewayListener> listeners = {},
+                        HostOwners owners = HostOwners());
   const std::shared_ptr<const Router>& router() const noexcept { return router_; }
 
   // Returns false if the request needs find_on_thread(), whose `ns` it then sets.

@@ -1,0 +1,79 @@
+// Which namespace may serve a host on the nodes' HTTP and HTTPS ports, which Ingresses and Gateways
+// share (docs/guides/ingress.md#who-owns-a-host). Pure.
+#pragma once
+
+#include <set>
+
+#include "config/route.hpp"
+#include "skiff/base/clock.hpp"
+#include "skiff/base/task.hpp"
+
+namespace skiff::ingress {
+
+// "true" opens the hosts that the object's namespace owns through it to all namespaces.
+inline constexpr const char* kSharedHostsAnnotation = "skiff.io/shared-hosts";
+// "HOST=TIME,..." for the hosts that an object has named later than its creationTimestamp. Only
+// admission writes it (server/host_claims.hpp).
+inline constexpr const char* kHostsAddedAnnotation = "skiff.io/hosts-added";
+
+struct HostOwner {
+  Claimant holder;
+  bool multi_label = false;  // as in Route
+  bool shared = false;
+  bool refused = false;  // every request gets 403, because a restriction cannot be enforced
+  bool operator==(const HostOwner&) const = default;
+
+  // Once a host is on a Gateway, the Gateway decides which namespaces may attach routes.
+  bool permits(std::string_view ns, std::string_view gateway_ns = "") const;
+};
+
+// A host is a name or a wildcard, as in Route. "" has no owner.
+struct HostOwners {
+  // The entry of `host`, or of the most specific wildcard that covers it; null if there is none.
+  const HostOwner* find(std::string_view host) const;
+  bool permits(std::string_view host, const Claimant& claimant) const;
+  // Returns false, and changes nothing, if the host belongs to another namespace.
+  bool claim(const std::string& host, const Claimant& claimant, bool shared = false);
+  void refuse(const std::string& host);
+  bool operator==(const HostOwners&) const = default;
+
+  WebPorts ports;  // where owners apply
+  std::map<std::string, HostOwner, std::less<>> hosts;
+};
+
+Value to_value(const HostOwner& owner);
+HostOwner host_owner_from(const Value& value);
+
+struct HostClaim {
+  api::ObjectPtr object;
+  Claimant claimant;
+  std::set<std::string> hosts;
+};
+
+std::set<std::string> claimed_hosts(networkingv1::Ingress ingress);
+// The host that from-to-www-redirect redirects to `host`.
+std::optional<std::string> www_alias(const std::string& host);
+// Parses kHostsAddedAnnotation.
+std::map<std::string, WallTime> added_hosts(api::ObjectView object);
+
+struct HostAssignment {
+  struct Conflict {
+    api::ObjectPtr object;
+    std::string host;  // the first of those that it does not get
+  };
+  HostOwners owners;
+  std::vector<Conflict> conflicts;
+};
+// Gives each host to whoever named it first. Lets other tasks run between claims.
+Task<HostAssignment> assign_hosts(std::vector<HostClaim> claims, WebPorts ports);
+
+// A certificate for the HTTPS port, with the SNI names that it is used for. "" is the default.
+struct CertificateOffer {
+  Claimant claimant;
+  std::vector<std::string>* names = nullptr;
+};
+// Changes the names so that another namespace's certificate never replaces that of a host's owner.
+// Of several offers with a name, the proxy uses the first.
+void assign_certificates(const HostOwners& owners, const std::vector<CertificateOffer>& offers);
+
+}  // namespace skiff::ingress

@@ -1,0 +1,195 @@
+#include "config/host_owners.hpp"
+
+#include <fmt/format.h>
+
+#include <catch2/catch_test_macros.hpp>
+
+#include "config/gateway_plan.hpp"
+#include "routing/router.hpp"
+#include "support/loop.hpp"
+
+namespace host_owners_test {
+
+using namespace skiff;
+using namespace skiff::ingress;
+
+namespace {
+
+const std::string kBackend = "{service: {name: web, port: {number: 80}}}";
+const std::string kSnippet = "nginx.ingress.kubernetes.io/server-snippet: x";
+const std::string kAllowList = "nginx.ingress.kubernetes.io/allowlist-source-range: 10.0.0.0/8";
+
+std::string rule(const std::string& host, const std::string& path = "/") {
+  return fmt::format(
+      "rules: [{{host: '{}', http: {{paths: [{{path: '{}', pathType: Prefix, backend: {}}}]}}}}]",
+      host, path, kBackend);
+}
+
+// Each object is a second newer than the previous one.
+struct Objects {
+  Objects() {
+    inputs.classes = {make<gatewayv1::GatewayClass>("GatewayClass", "x/skiff",
+                                                    "controllerName: skiff.io/gateway")};
+  }
+
+  template <class T>
+  Ptr<T> make(const char* kind, const std::string& key, const std::string& spec,
+              const std::string& annotations = "") {
+    auto value = api::parse_yaml(
+        fmt::format("{{kind: {}, metadata: {{namespace: {}, name: {}, creationTimestamp: "
+                    "'2026-01-01T00:00:{:02}Z', annotations: {{{}}}}}, spec: {{{}}}}}",
+                    kind, key.substr(0, 1), key.substr(2), ++seconds, annotations, spec));
+    REQUIRE(value.has_value());
+    return Ptr<T>(api::Object::make(std::move(*value)));
+  }
+  void ingress(const std::string& key, const std::string& spec,
+               const std::string& annotations = "") {
+    ingresses.push_back(make<networkingv1::Ingress>("Ingress", key, spec, annotations));
+  }
+  void gateway(const std::string& host) {
+    inputs.gateways.push_back(
+        make<gatewayv1::Gateway>("Gateway", "g/main",
+                                 "gatewayClassName: skiff, listeners: [{name: l, protocol: HTTP, "
+                                 "port: 80, allowedRoutes: {namespaces: {from: All}}, hostname: '" +
+                                     host + "'}]"));
+  }
+  void route(const std::string& key, const std::string& hosts, const std::string& rules = "{}") {
+    inputs.routes.push_back(make<GatewayRoute>(
+        "HTTPRoute", key,
+        fmt::format("parentRefs: [{{namespace: g, name: main}}], hostnames: [{}], rules: [{}]",
+                    hosts, rules)));
+  }
+
+  Task<void> plan() {
+    Task<GatewayPlan> planning = plan_gateways(inputs, WebPorts());
+    GatewayPlan all = co_await std::move(planning);
+    for (const auto& one : ingresses)
+      all.claims.push_back({one.object(), {one->ns(), ""}, claimed_hosts(*one)});
+    Task<HostAssignment> assigning = assign_hosts(all.claims, WebPorts());
+    const HostAssignment hosts = co_await std::move(assigning);
+    conflicts = hosts.conflicts.size();
+    IngressPlan served = plan_ingresses(ingresses, hosts.owners);
+    std::ranges::move(served.routes, std::back_inserter(all.routes));
+    router.emplace(all.routes, all.listeners, served.owners);
+  }
+  // The key of the object that serves the request, or else the status.
+  std::string get(const std::string& host, const std::string& path = "/") {
+    test::Loop loop;
+    test::Tasks tasks(loop);
+    tasks.group.spawn("plan", plan());
+    loop.run();
+    http::Request request;
+    request.path = path;
+    request.headers.add("Host", host);
+    const Route* found = router->find(80, request);
+    if (found == nullptr) return "404";
+    return found->refused ? "403" : found->name.substr(found->name.find('/') + 1);
+  }
+
+  int seconds = 0;
+  GatewayInputs inputs;
+  std::vector<Ptr<networkingv1::Ingress>> ingresses;
+  std::optional<Router> router;
+  std::size_t conflicts = 0;
+};
+
+const std::string kAppMatch = "{matches: [{path: {value: /app}}]}";
+
+}  // namespace
+
+TEST_CASE("hosts: another namespace's Ingress neither takes nor refuses requests") {
+  for (const std::string owned : {"shop.example", "*.example"}) {
+    for (const std::string by : {"Ingress", "listener", "route"}) {
+      for (const std::string& spec : {rule("shop.example", "/app/login"), rule("shop.example"),
+                                      rule("*.example"), rule(""), "defaultBackend: " + kBackend}) {
+        CAPTURE(owned, by, spec);
+        Objects o;
+        if (by == "Ingress") {
+          o.ingress("v/app", rule(owned, "/app"));
+        } else {
+          o.gateway(by == "listener" ? owned : "");
+          o.route("v/app", by == "route" ? "'" + owned + "'" : "", kAppMatch);
+        }
+        o.ingress("a/plain", spec);
+        o.ingress("a/snippet", spec, kSnippet);
+        CHECK(o.get("shop.example", "/app/login") == "v/app");
+        CHECK(o.get("shop.example", "/other") == "404");
+      }
+    }
+  }
+}
+
+TEST_CASE("hosts: a Gateway serves an Ingress's host only for its owner") {
+  Objects o;
+  o.ingress("v/shop", rule("shop.example"));
+  o.gateway("*.example");
+  o.route("a/app", "shop.example, free.example", kAppMatch);
+  CHECK(o.get("shop.example", "/app") == "v/shop");
+  CHECK(o.get("free.example", "/app") == "a/app");
+  CHECK(o.conflicts == 1);
+  CHECK(o.router->find_listener(80, "shop.example") == nullptr);
+  o.inputs.routes.clear();
+  o.route("v/app", "shop.example", kAppMatch);
+  CHECK(o.get("shop.example", "/app") == "v/app");
+}
+
+TEST_CASE("hosts: only the owner can share a host") {
+  const std::string share = "skiff.io/shared-hosts: 'true'";
+  Objects o;
+  o.ingress("v/shop", rule("shop"));
+  o.ingress("a/blog", rule("shop", "/blog"), share);
+  CHECK(o.get("shop", "/blog") == "v/shop");
+  o.ingress("v/cart", rule("shop", "/cart"), share);
+  CHECK(o.get("shop", "/blog") == "a/blog");
+  CHECK(o.conflicts == 0);
+}
+
+TEST_CASE("hosts: without a host, the older route wins and refusals stay in their namespace") {
+  Objects o;
+  o.gateway("");
+  o.route("g/app", "", kAppMatch);
+  o.ingress("v/site", rule(""));
+  o.ingress("a/app", rule("", "/app"));
+  o.ingress("a/site", rule(""), kSnippet);
+  CHECK(o.get("any", "/app") == "g/app");
+  CHECK(o.get("any") == "v/site");
+}
+
+TEST_CASE("hosts: an open route never serves a restricted path") {
+  Objects o;
+  SECTION("with the same path") {
+    o.ingress("v/open", rule("shop", "/admin"));
+    o.ingress("v/closed", rule("shop", "/admin"), kAllowList);
+    CHECK(o.get("shop", "/admin") == "v/closed");
+  }
+  SECTION("on the other port") {
+    o.ingress("v/open", rule("shop"));
+    o.ingress("v/closed", rule("shop", "/admin"),
+              kAllowList + ", traefik.ingress.kubernetes.io/router.tls: 'true'");
+    CHECK(o.get("shop", "/admin") == "403");
+  }
+  SECTION("of an HTTPRoute that is dropped") {
+    o.gateway("");
+    o.route("v/open", "shop, other");
+    o.route("v/closed", "shop",
+            "{filters: [{type: ExtensionRef}], matches: [{path: {type: RegularExpression, value: "
+            "'/(?!public)'}}]}");
+    CHECK(o.get("shop", "/admin") == "403");
+    CHECK(o.get("other") == "v/open");
+  }
+}
+
+TEST_CASE("hosts: the owner's certificate precedes those of other namespaces") {
+  using Names = std::vector<std::string>;
+  HostOwners owners;
+  owners.claim("shop.example", {"v", ""});
+  owners.claim("routed.example", {"v2", "g"});
+  Names foreign{"shop.example", "*.example"}, wildcard{"*.example"}, fallback{""};
+  assign_certificates(owners,
+                      {{{"a", ""}, &foreign}, {{"v", ""}, &wildcard}, {{"g", "g"}, &fallback}});
+  CHECK(foreign == Names{"*.example"});
+  CHECK(wildcard == Names{"*.example", "shop.example"});
+  CHECK(fallback == Names{"", "routed.example"});
+}
+
+}  // namespace host_owners_test
