@@ -16,6 +16,7 @@
 #include "skiff/base/files.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/cli/local_user.hpp"
+#include "skiff/cli/lock_file.hpp"
 #include "skiff/pki/certificate.hpp"
 #include "skiff/pki/keys.hpp"
 
@@ -118,47 +119,6 @@ bool is_earlier_copy(const Value& config, const Value& server_config) {
   return clientcmdv1::Config(config).clusters()[0].cluster().server() ==
          clientcmdv1::Config(server_config).clusters()[0].cluster().server();
 }
-
-// kubectl's lock file. The process that creates it holds the lock.
-class Lock {
- public:
-  explicit Lock(std::string path) : path_(std::move(path)) {}
-  ~Lock() {
-    if (held_) ::unlink(path_.c_str());
-  }
-  Lock(const Lock&) = delete;
-  Lock& operator=(const Lock&) = delete;
-
-  // The timeout starts again whenever another program takes the lock.
-  Result<void> acquire() {
-    constexpr int kMaxAttempts = 500;
-    constexpr useconds_t kRetryDelay = 20'000;
-    const fs::path directory = fs::path(path_).parent_path();
-    fs::file_time_type last_lock_time;
-    for (int i = 0; i < kMaxAttempts; ++i) {
-      std::error_code ec;  // `skiff down` may remove the directory meanwhile
-      if (fs::create_directories(directory, ec))
-        fs::permissions(directory, fs::perms::owner_all, ec);
-      const int fd = ::open(path_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-      if (fd >= 0) {
-        ::close(fd);
-        held_ = true;
-        return {};
-      }
-      if (errno == ENOENT && !ec) continue;
-      if (errno != EEXIST) return errno_error(errno, "failed to create " + path_);
-      const fs::file_time_type lock_time = fs::last_write_time(path_, ec);
-      if (std::exchange(last_lock_time, lock_time) != lock_time) i = 0;
-      ::usleep(kRetryDelay);
-    }
-    return Error{Code::conflict, "the kubeconfig is locked by another program; remove " + path_ +
-                                     " if the lock is stale"};
-  }
-
- private:
-  std::string path_;
-  bool held_ = false;
-};
 
 Result<void> replace_file(const std::string& path, std::string_view text) {
   struct stat old_stat {};
@@ -298,9 +258,8 @@ Result<void> change_kubeconfig(const std::string& path,
   std::error_code ec;
   fs::path real = fs::canonical(path, ec);
   if (ec) real = fs::absolute(path, ec);
-  Lock lock(real.string() + ".lock");
-  Result<void> result = lock.acquire();
-  if (result) result = change_locked(real.string(), change);
+  const Result<LockFile> lock = LockFile::acquire(real);
+  const Result<void> result = lock ? change_locked(real.string(), change) : lock.error();
   return result ? result : Result<void>(annotate(result.error(), path + " was not modified"));
 }
 

@@ -49,7 +49,7 @@ std::string next_context(const AddedContext& removed) {
     std::error_code ec;
     const auto used = fs::last_write_time(cluster.file("cluster.yaml"), ec);
     for (const AddedContext& added : settings->contexts) {
-      if (added.kubeconfig != removed.kubeconfig) continue;
+      if (added.kubeconfig != removed.kubeconfig || added.name == removed.name) continue;
       best = std::max(best, std::tuple(cluster.supervisor() != 0, used, added.name));
     }
   }
@@ -83,23 +83,27 @@ Result<void> merge_kubeconfig(const LocalCluster& cluster, LocalClusterSettings&
     settings.contexts.erase(known);
   }
   if (::access(path.c_str(), F_OK) != 0) added.created_kubeconfig = true;
+  Result<void> recorded;
   const auto add = [&](Value& config) {
     added.previous_context = context_before(path, config);
     added.name = add_context(config, server_config, added.name, others);
     api::edit<clientcmdv1::Config>(config).set_current_context(added.name);
-    return true;
+    // First, so that a killed command leaves no context that `skiff down` does not know.
+    settings.contexts.push_back(added);
+    recorded = cluster.save(settings);
+    return recorded.has_value();
   };
   const std::string directory = fs::path(path).parent_path();
   const bool had_directory = ::access(directory.c_str(), F_OK) == 0;
   SKIFF_CHECK(change_kubeconfig(path, add));
+  SKIFF_CHECK(recorded);
   if (const auto user = sudo_user(); user && added.created_kubeconfig) {
     const bool chowned = ::chown(path.c_str(), user->uid, user->gid) == 0 &&
                          (had_directory || ::chown(directory.c_str(), user->uid, user->gid) == 0);
     if (!chowned)
       return errno_error(errno, "failed to change the owner of " + path + " to the invoking user");
   }
-  settings.contexts.push_back(added);
-  return cluster.save(settings);
+  return {};
 }
 
 Result<void> unmerge_kubeconfig(const AddedContext& added, const Value& server_config) {

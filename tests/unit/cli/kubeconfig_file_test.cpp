@@ -1,5 +1,7 @@
 // Tests adding a context to a user's kubeconfig and removing it.
 #include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 #include <catch2/catch_test_macros.hpp>
 #include <filesystem>
@@ -129,6 +131,13 @@ TEST_CASE("kubeconfig: files are replaced atomically") {
       CHECK(done.error().message.find("was not modified") != std::string::npos);
       CHECK(read(file) == text);
     }
+  }
+  SECTION("the lock of a killed command is taken over") {
+    const pid_t child = ::fork();
+    if (child == 0) ::_exit(change_kubeconfig(file, [](Value&) -> bool { ::_exit(0); }) ? 1 : 2);
+    REQUIRE(::waitpid(child, nullptr, 0) == child);
+    REQUIRE(fs::exists(fs::path(file) += ".lock"));
+    CHECK(test::ok(change_kubeconfig(file, add)));
   }
   SECTION("no change, no write") {
     std::ofstream(file) << "# a comment\na: 1\n";
