@@ -74,7 +74,7 @@ void print_clusters(const Value& clusters) {
 
 // Waits for a `skiff save`, which needs the processes to stay as they are.
 Result<void> signal_locked(const cli::LocalCluster& cluster, int number) {
-  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
   return signal_cluster(cluster, number);
 }
 
@@ -89,17 +89,18 @@ Result<void> down(const cli::LocalCluster& cluster) {
   SKIFF_CHECK(
       stop_supervisor(cluster, SIGINT));  // its data is deleted, so pods need no grace period
   const auto cluster_kubeconfig = cluster.read_kubeconfig();
-  const std::vector<cli::AddedContext> contexts = std::exchange(settings.contexts, {});
-  Staging::remove_abandoned(cluster);
-  Result<void> result = remove_cluster(cluster);
-  if (!result) (void)cluster.save(settings);  // the next attempt has no contexts to remove
-  for (const cli::AddedContext& added : contexts) {
+  // The contexts go first: only the cluster's files show which entries are its own.
+  Result<void> result;
+  for (const cli::AddedContext& added : std::exchange(settings.contexts, {})) {
     const Result<void> removed = cluster_kubeconfig
                                      ? cli::unmerge_kubeconfig(added, *cluster_kubeconfig)
                                      : cluster_kubeconfig.error();
     if (result && !removed)
       result = annotate(removed.error(), "failed to remove context " + added.name);
   }
+  (void)cluster.save(settings);  // for a later attempt; deleting must also work on a full disk
+  Staging::remove_abandoned(cluster);
+  SKIFF_CHECK(remove_cluster(cluster));
   return result;
 }
 

@@ -25,6 +25,7 @@
 #include "skiff/linux/nftables.hpp"
 #include "skiff/linux/program.hpp"
 #include "skiff/linux/system.hpp"
+#include "supervisor.hpp"
 #include "syn_gate.hpp"
 
 namespace skiff::localcluster {
@@ -441,6 +442,7 @@ Result<InitProcess> start_init(const IdMappings& mappings) {
     ::prctl(PR_SET_PDEATHSIG, SIGKILL);
     ::prctl(PR_SET_NAME, "skiff-hub");
     ::close(ends[0]);
+    release_inherited_lock();  // it would also lead nodes to the host's files
     return NamespaceInit(ends[1]).run();
   };
   const auto pid = fork_into_namespaces(mappings, kNamespaces, run);

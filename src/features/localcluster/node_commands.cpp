@@ -79,7 +79,7 @@ Task<Result<void>> stop_node(Env env, cli::LocalCluster cluster, std::string nod
     co_return bad_request("node-1 runs the control plane; stop the whole cluster with skiff stop " +
                           cluster.name());
   }
-  SKIFF_CO_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+  SKIFF_CO_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
   if (const Result<pid_t> machine = find_machine(cluster, node)) {
     const TimePoint deadline = env.clock->now() + kNodeTimeout;
     for (int signal = force ? SIGKILL : SIGTERM; ::kill(*machine, signal) == 0;) {
@@ -97,7 +97,7 @@ Task<Result<void>> stop_node(Env env, cli::LocalCluster cluster, std::string nod
 }
 
 Task<Result<void>> start_node(Env env, cli::LocalCluster cluster, std::string node) {
-  SKIFF_CO_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+  SKIFF_CO_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
   auto connecting = cli::make_admin_client(env, cluster.file("node-1"));
   SKIFF_CO_TRY(const auto client, co_await std::move(connecting));
   SKIFF_CO_CHECK(set_stopped(cluster, node, false));

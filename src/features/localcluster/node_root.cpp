@@ -119,7 +119,8 @@ Result<std::vector<cli::NodeMount>> plan_partial_host(const cli::LocalCluster& c
 
 // In mount order, with sources resolved.
 Result<std::vector<cli::NodeMount>> plan_mounts(const cli::LocalCluster& cluster,
-                                                const cli::LocalClusterSettings& settings) {
+                                                const cli::LocalClusterSettings& settings,
+                                                const std::string& node) {
   std::vector<cli::NodeMount> out;
   const auto share = [&](const std::string& path, bool read_only) {
     const std::string source = existing_source(path);
@@ -140,11 +141,12 @@ Result<std::vector<cli::NodeMount>> plan_mounts(const cli::LocalCluster& cluster
     mount.squash = false;
     requested.push_back(std::move(mount));
   }
+  share(cluster.directory(), false);
   if (settings.share_home != cli::HomeSharing::read_write) {
     SKIFF_TRY(const auto partial, plan_partial_host(cluster, settings, std::move(requested)));
     out.insert(out.end(), partial.begin(), partial.end());
+    share(cluster.file(node), false);  // stays writable when its parent does not
   }
-  share(cluster.directory(), false);
   return out;
 }
 
@@ -188,7 +190,7 @@ Result<void> change_root(const std::string& root, const std::string& host_root) 
 
 Result<void> enter_node_root(const cli::LocalCluster& cluster, const std::string& node) {
   SKIFF_TRY(const cli::LocalClusterSettings settings, cluster.settings());
-  SKIFF_TRY(const auto mounts, plan_mounts(cluster, settings));
+  SKIFF_TRY(const auto mounts, plan_mounts(cluster, settings, node));
   const bool keeps_host = settings.share_home == cli::HomeSharing::read_write;
   const std::string host_root = keeps_host ? cli::kHostRoot : kTemporaryHostRoot;
   const auto etc = plan_etc(cluster, node);
@@ -205,7 +207,13 @@ Result<void> enter_node_root(const cli::LocalCluster& cluster, const std::string
     SKIFF_CHECK(bind_into_node(mount, host_root));
     if (mount.squash) SKIFF_CHECK(mount_squashed(mount.target, static_cast<uid_t>(settings.user)));
   }
-  if (keeps_host || ::umount2(host_root.c_str(), MNT_DETACH) == 0) return {};
+  if (keeps_host) return {};
+  // The settings, the save and the executable decide what the next start shares and runs.
+  for (const std::string& path : {cluster.directory(), cli::kHostRoot + cluster.directory()}) {
+    const int r = sys::remount_read_only(sys::real_system(), path.c_str());
+    if (r < 0) return errno_error(-r, "failed to make " + path + " read-only");
+  }
+  if (::umount2(host_root.c_str(), MNT_DETACH) == 0) return {};
   return errno_error(errno, "failed to unmount the host's file system");
 }
 

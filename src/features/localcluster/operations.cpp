@@ -1,10 +1,7 @@
 #include "operations.hpp"
 
-#include <arpa/inet.h>
 #include <fcntl.h>
-#include <netinet/in.h>
-#include <sys/file.h>
-#include <sys/socket.h>
+#include <fmt/format.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -13,6 +10,7 @@
 #include <filesystem>
 #include <set>
 
+#include "skiff/cli/lock_file.hpp"
 #include "skiff/linux/system.hpp"
 #include "skiff/localcluster/namespace_init.hpp"
 
@@ -20,13 +18,28 @@ namespace skiff::localcluster {
 
 namespace fs = std::filesystem;
 
+namespace {
+
+// Stopping and deleting must also work on a full disk, so they go on without the marker.
+void set_marker(const cli::LocalCluster& cluster, const char* name) {
+  const UniqueFd fd(::open(cluster.file(name).c_str(), O_CREAT | O_EXCL | O_CLOEXEC, 0600));
+}
+
+bool has_marker(const cli::LocalCluster& cluster, const char* name) {
+  return ::access(cluster.file(name).c_str(), F_OK) == 0 && cluster.settings();
+}
+
+}  // namespace
+
 Result<void> signal_cluster(const cli::LocalCluster& cluster, int number) {
   const pid_t supervisor = cluster.supervisor();
   if (supervisor == 0) return cluster.require_running();
   std::set<pid_t> signaled;
   for (bool more = true; more;) {  // a process may have forked meanwhile
     more = false;
-    const std::vector<pid_t> tree = cli::process_tree(supervisor);
+    std::vector<pid_t> tree = cli::process_tree(supervisor);
+    // The cluster counts as paused as long as its first process is, also if this one is killed.
+    if (number == SIGCONT) std::reverse(tree.begin() + 1, tree.end());
     for (std::size_t i = 1; i < tree.size(); ++i) {
       if (!signaled.insert(tree[i]).second) continue;
       more = true;
@@ -41,7 +54,10 @@ Result<void> signal_cluster(const cli::LocalCluster& cluster, int number) {
 Result<void> stop_supervisor(const cli::LocalCluster& cluster, int signal) {
   // The supervisor may be blocked on a message to the paused namespace init.
   if (cluster.paused()) SKIFF_CHECK(signal_cluster(cluster, SIGCONT));
-  if (const pid_t supervisor = cluster.supervisor(); supervisor != 0) ::kill(supervisor, signal);
+  if (const pid_t supervisor = cluster.supervisor(); supervisor != 0) {
+    set_marker(cluster, kStoppingMarker);
+    ::kill(supervisor, signal);
+  }
   constexpr int kTries = 12'000;
   constexpr useconds_t kPollInterval = 5'000;
   for (int i = 0; cluster.supervisor() != 0; ++i) {
@@ -49,6 +65,7 @@ Result<void> stop_supervisor(const cli::LocalCluster& cluster, int signal) {
       return Error{Code::timeout, "timed out waiting for the cluster's supervisor to exit"};
     ::usleep(kPollInterval);
   }
+  if (has_marker(cluster, kStoppingMarker)) ::unlink(cluster.file(kStoppingMarker).c_str());
   return {};
 }
 
@@ -66,17 +83,21 @@ Result<ClusterLock> ClusterLock::acquire(const cli::LocalCluster& cluster) {
     UniqueFd fd(::open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
     if (!fd && errno == ENOENT) continue;
     if (!fd) return errno_error(errno, "failed to open " + directory);
-    while (::flock(fd.get(), LOCK_EX) != 0) {
-      if (errno != EINTR) return errno_error(errno, "failed to lock " + directory);
-    }
-    struct stat locked {};
-    struct stat named {};
-    if (::fstat(fd.get(), &locked) == 0 && ::stat(directory.c_str(), &named) == 0 &&
-        locked.st_ino == named.st_ino) {
-      return ClusterLock(directory, std::move(fd));
-    }
+    SKIFF_TRY(const bool locked, cli::lock_if_named(fd.get(), directory));
+    if (locked) return ClusterLock(directory, std::move(fd));
   }
   return errno_error(ENOENT, "failed to create " + directory);
+}
+
+Result<ClusterLock> ClusterLock::acquire_intact(const cli::LocalCluster& cluster) {
+  SKIFF_TRY(ClusterLock lock, acquire(cluster));
+  if (has_marker(cluster, kDeletingMarker)) {
+    return Error{
+        Code::conflict,
+        fmt::format("the cluster \"{0}\" is partly deleted; run skiff down {0}", cluster.name())};
+  }
+  if (has_marker(cluster, kStoppingMarker)) SKIFF_CHECK(stop_supervisor(cluster, SIGTERM));
+  return lock;
 }
 
 ClusterLock::~ClusterLock() {
@@ -103,9 +124,13 @@ Result<void> remove_cluster(const cli::LocalCluster& cluster) {
   std::vector<std::string> paths;
   std::error_code ec;
   for (const auto& entry : fs::directory_iterator(cluster.directory(), ec)) {
-    if (entry.path().filename() != cli::LocalCluster::kSettingsFile) paths.push_back(entry.path());
+    const fs::path name = entry.path().filename();
+    if (name != cli::LocalCluster::kSettingsFile && name != kDeletingMarker)
+      paths.push_back(entry.path());
   }
   if (ec) return errno_error(ec.value(), "failed to read " + cluster.directory());
+  set_marker(cluster, kDeletingMarker);
+  paths.push_back(cluster.file(kDeletingMarker));
   for (const std::string& path : paths) SKIFF_CHECK(remove_cluster_files(path));
   return remove_cluster_files(cluster.file(cli::LocalCluster::kSettingsFile));
 }
@@ -129,26 +154,6 @@ Result<void> power_off(const cli::LocalCluster& cluster, const std::string& node
   SKIFF_TRY(const pid_t machine, find_machine(cluster, node));
   return ::kill(machine, SIGKILL) == 0 ? Result<void>()
                                        : errno_error(errno, "failed to stop " + node);
-}
-
-Result<void> check_port(const std::string& address, std::int64_t port) {
-  sockaddr_in in{};
-  in.sin_family = AF_INET;
-  in.sin_port = htons(static_cast<std::uint16_t>(port));
-  ::inet_pton(AF_INET, address.c_str(), &in.sin_addr);
-  const UniqueFd fd(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
-  // Match the supervisor's socket options, so that lingering connections do not block the port.
-  const int on = 1;
-  ::setsockopt(fd.get(), SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-  if (::bind(fd.get(), reinterpret_cast<sockaddr*>(&in), sizeof in) == 0 &&
-      ::listen(fd.get(), 1) == 0) {
-    return {};
-  }
-  const int error = errno;
-  const std::string what = "failed to listen on " + address + ":" + std::to_string(port);
-  if (error == EADDRINUSE) return Error{Code::conflict, what + ": the port is in use"};
-  if (error == EACCES) return Error{Code::forbidden, what + ": only root can use this port"};
-  return errno_error(error, what);
 }
 
 }  // namespace skiff::localcluster

@@ -8,14 +8,26 @@
 
 namespace skiff::localcluster {
 
+// Files in a cluster's directory that exist while a command stops or deletes it.
+inline constexpr const char* kStoppingMarker = "stopping";
+inline constexpr const char* kDeletingMarker = "deleting";
+
 // Makes the commands that create, change or delete one cluster run one after another. It is a lock
 // on the cluster's directory, which it creates if necessary, and removes again if it is empty.
 class ClusterLock {
  public:
   // Blocks until no other process holds the lock.
   static Result<ClusterLock> acquire(const cli::LocalCluster& cluster);
+  // The same, for a command that needs the cluster whole. Completes a stop that a killed command
+  // has begun, and fails with conflict if the cluster is partly deleted.
+  static Result<ClusterLock> acquire_intact(const cli::LocalCluster& cluster);
   ClusterLock(ClusterLock&&) = default;
   ~ClusterLock();
+
+  // A process that inherits it holds the lock too.
+  int fd() const noexcept { return fd_.get(); }
+  // Call it after renaming the directory, which stays locked.
+  void moved_to(std::string directory) { directory_ = std::move(directory); }
 
  private:
   ClusterLock(std::string directory, UniqueFd fd)
@@ -44,8 +56,5 @@ Result<pid_t> find_machine(const cli::LocalCluster& cluster, const std::string& 
 // Kills a node and all its pods, simulating a power loss. Fails with not_found if it is not
 // running.
 Result<void> power_off(const cli::LocalCluster& cluster, const std::string& node);
-
-// Fails if no TCP listener can be opened on `port` of the IPv4 `address`.
-Result<void> check_port(const std::string& address, std::int64_t port);
 
 }  // namespace skiff::localcluster

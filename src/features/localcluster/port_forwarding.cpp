@@ -43,22 +43,6 @@ struct PortForwarder::Listener {
     target = next;
     if (ipv6) ipv6->set_target(next);
   }
-  boost::system::error_code bind(const asio::ip::address& ip, ClusterPort port) {
-    boost::system::error_code ec;
-    if (port.udp) {
-      const udp::endpoint at(ip, port.number);
-      datagrams.open(at.protocol(), ec);
-      if (!ec) datagrams.bind(at, ec);
-      if (!ec) datagrams.non_blocking(true, ec);
-    } else {
-      const tcp::endpoint at(ip, port.number);
-      acceptor.open(at.protocol(), ec);
-      if (!ec) acceptor.set_option(tcp::acceptor::reuse_address(true), ec);
-      if (!ec) acceptor.bind(at, ec);
-      if (!ec) acceptor.listen(tcp::acceptor::max_listen_connections, ec);
-    }
-    return ec;
-  }
 
   tcp::acceptor acceptor;
   udp::socket datagrams;
@@ -69,10 +53,11 @@ struct PortForwarder::Listener {
   ListenerPtr ipv6;  // the same port on ::1, or null
 };
 
-PortForwarder::PortForwarder(Env env, InitClient& init_client, std::string address,
-                             std::string file)
+PortForwarder::PortForwarder(Env env, InitClient& init_client, HostPorts& host_ports,
+                             std::string address, std::string file)
     : env_(env),
       init_client_(init_client),
+      host_ports_(host_ports),
       address_(std::move(address)),
       file_(std::move(file)),
       changed_(env.executor),
@@ -86,19 +71,15 @@ Task<void> PortForwarder::stop() {
   co_await tasks_.join();
 }
 
-Result<void> PortForwarder::open_api_port(const cli::LocalClusterSettings& settings) {
-  const ClusterPort api{static_cast<std::uint16_t>(settings.port), false};
+Result<void> PortForwarder::open_api_port(std::uint16_t port) {
+  const ClusterPort api{port, false};
   const PortTarget target{PortTarget::Kind::api, "", machine_address(1), api.number};
-  SKIFF_TRY(const ListenerPtr listener, open(address_, api, target));
+  SKIFF_TRY(HostSockets sockets, open_host_port(address_, api));
   if (address_ != "0.0.0.0" && address_ != "127.0.0.1") {
-    const Result<ListenerPtr> local = open("127.0.0.1", api, target);  // as in the kubeconfig
-    if (!local) {
-      listener->close();
-      return local.error();
-    }
-    listeners_.emplace(api, *local);
+    SKIFF_TRY(HostSockets local, open_host_port("127.0.0.1", api));  // as in the kubeconfig
+    forward(api, std::move(local), target);
   }
-  listeners_.emplace(api, listener);
+  forward(api, std::move(sockets), target);
   owners_[""].plan[api] = target;
   return {};
 }
@@ -113,9 +94,9 @@ Result<void> PortForwarder::start(const cli::LocalClusterSettings& settings,
     const PortTarget target{PortTarget::Kind::node, "node-1:" + std::to_string(port.number),
                             machine_address(1), port.number};
     add_target(fixed, port, target);
-    auto listener = open(address_, {published.host, port.udp}, target);
-    if (!listener) return annotate(listener.error(), "--publish " + text);
-    listeners_.emplace(port, std::move(*listener));
+    auto sockets = open_host_port(address_, {published.host, port.udp});
+    if (!sockets) return annotate(sockets.error(), "--publish " + text);
+    forward(port, std::move(*sockets), target);
   }
   SKIFF_TRY(const process::ServerOptions options,
             process::parse_server_options(settings.server_flags));
@@ -133,30 +114,24 @@ Result<void> PortForwarder::start(const cli::LocalClusterSettings& settings,
   return {};
 }
 
-Result<PortForwarder::ListenerPtr> PortForwarder::open(const std::string& address, ClusterPort port,
-                                                       const PortTarget& target) {
-  auto listener = std::make_shared<Listener>(env_.executor);
-  listener->address = address + ":" + std::to_string(port.number);
-  listener->host_port = port.number;
-  listener->target = target;
-  boost::system::error_code ec;
-  const asio::ip::address ip = asio::ip::make_address(address, ec);
-  if (!ec) ec = listener->bind(ip, port);
-  if (ec) return errno_error(ec.value(), "failed to listen on " + listener->address);
-  // Many programs resolve localhost to ::1, where they must not find another program.
-  if (address == "127.0.0.1" || address == "0.0.0.0") {
-    auto ipv6 = std::make_shared<Listener>(env_.executor);
-    ipv6->target = target;
-    ec = ipv6->bind(asio::ip::address_v6::loopback(), port);
-    if (ec == asio::error::address_in_use) {
-      return errno_error(ec.value(), "failed to listen on [::1]:" + std::to_string(port.number));
+void PortForwarder::forward(ClusterPort port, HostSockets sockets, const PortTarget& target) {
+  const auto serve = [&](UniqueFd fd, bool v6) {
+    auto one = std::make_shared<Listener>(env_.executor);
+    one->target = target;
+    if (port.udp) {
+      one->datagrams.assign(v6 ? udp::v6() : udp::v4(), fd.release());
+      one->datagrams.non_blocking(true);
+    } else {
+      one->acceptor.assign(v6 ? tcp::v6() : tcp::v4(), fd.release());
     }
-    if (!ec) listener->ipv6 = std::move(ipv6);  // otherwise, the host has no IPv6
-  }
-  for (const ListenerPtr& one : {listener, listener->ipv6}) {
-    if (one) tasks_.spawn("port", port.udp ? serve_udp(one) : serve_tcp(one));
-  }
-  return listener;
+    tasks_.spawn("port", port.udp ? serve_udp(one) : serve_tcp(one));
+    return one;
+  };
+  const ListenerPtr listener = serve(std::move(sockets.ipv4), false);
+  if (sockets.ipv6) listener->ipv6 = serve(std::move(sockets.ipv6), true);
+  listener->address = address_ + ":" + std::to_string(sockets.port);
+  listener->host_port = sockets.port;
+  listeners_.emplace(port, listener);
 }
 
 std::optional<tcp::endpoint> PortForwarder::find_listener(std::uint16_t number) const {
@@ -170,19 +145,6 @@ std::optional<tcp::endpoint> PortForwarder::find_listener(std::uint16_t number) 
   if (ec) return std::nullopt;
   if (at.address().is_unspecified()) at.address(asio::ip::address_v4::loopback());
   return at;
-}
-
-Result<PortForwarder::ListenerPtr> PortForwarder::open_any(ClusterPort port,
-                                                           const PortTarget& target) {
-  constexpr int kTries = 1000;
-  constexpr int kFirstUnprivileged = 1024;
-  constexpr int kOffset = 9000;  // not 8000: development servers commonly use 8080
-  auto listener = open(address_, port, target);
-  const int first = port.number + (port.number < kFirstUnprivileged ? kOffset : 1);
-  for (int n = first; !listener && n < first + kTries && n <= UINT16_MAX; ++n) {
-    listener = open(address_, {static_cast<std::uint16_t>(n), port.udp}, target);
-  }
-  return listener;
 }
 
 void PortForwarder::watch(client::Client& client, std::int64_t nodes) {
@@ -236,11 +198,14 @@ void PortForwarder::reconcile() {
   for (auto& [port, listener] : listeners_) listener->set_target(wanted[port]);
   for (const auto& [port, target] : wanted) {
     if (listeners_.contains(port)) continue;
-    if (auto listener = open_any(port, target)) {
-      listeners_.emplace(port, std::move(*listener));
+    if (auto sockets = host_ports_.open(address_, port, std::to_string(port.number))) {
+      forward(port, std::move(*sockets), target);
     } else {
-      log::warn("up", "failed to forward a port", {{"error", listener.error()}});
+      log::warn("up", "failed to forward a port", {{"error", sockets.error()}});
     }
+  }
+  if (const Result<void> recorded = host_ports_.commit(); !recorded) {
+    log::warn("up", "failed to record the forwarded ports", {{"error", recorded.error()}});
   }
   write_file();
   record_events();

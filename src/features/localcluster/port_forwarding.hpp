@@ -1,16 +1,16 @@
 // Forwards host ports into a local cluster: the API server's, the Ingress ports, and the TCP and
 // UDP ports that Services, pods and Gateways open on the nodes.
 //
-// A port keeps its number on the host if possible. If it is in use, the next free one is chosen,
-// and if it needs root, the first free one from 9000 above it. The cluster's file `ports` lists the
-// result, and so does the node annotation wellknown::kForwardedPorts. An object whose port has
-// another number on the host gets an Event.
+// HostPorts chooses their numbers on the host. The cluster's file `ports` lists the open ones, and
+// so does the node annotation wellknown::kForwardedPorts. An object whose port has another number
+// on the host gets an Event.
 #pragma once
 
 #include <map>
 #include <memory>
 #include <string>
 
+#include "host_ports.hpp"
 #include "init_client.hpp"
 #include "port_plan.hpp"
 #include "skiff/cli/local_cluster.hpp"
@@ -21,11 +21,12 @@ namespace skiff::localcluster {
 
 class PortForwarder {
  public:
-  PortForwarder(Env env, InitClient& init_client, std::string address, std::string file);
+  PortForwarder(Env env, InitClient& init_client, HostPorts& host_ports, std::string address,
+                std::string file);
   ~PortForwarder();
 
   // Opens the API server's port. After a failure, nothing is open.
-  Result<void> open_api_port(const cli::LocalClusterSettings& settings);
+  Result<void> open_api_port(std::uint16_t port);
   // Opens the other ports that are known from the settings. Fails if a published port is
   // unavailable. `service_proxy_address` is only listed with them.
   Result<void> start(const cli::LocalClusterSettings& settings, std::string service_proxy_address);
@@ -49,8 +50,7 @@ class PortForwarder {
   };
   using ListenerPtr = std::shared_ptr<Listener>;
 
-  Result<ListenerPtr> open(const std::string& address, ClusterPort port, const PortTarget& target);
-  Result<ListenerPtr> open_any(ClusterPort port, const PortTarget& target);
+  void forward(ClusterPort port, HostSockets sockets, const PortTarget& target);
   void add_informer(client::Client& client, client::Ref ref, std::string field_selector,
                     PortPlan (*ports_of)(const api::Value& object));
   void reconcile();
@@ -67,6 +67,7 @@ class PortForwarder {
 
   Env env_;
   InitClient& init_client_;
+  HostPorts& host_ports_;
   std::string address_;
   std::string file_;
   std::string service_proxy_address_;

@@ -9,6 +9,7 @@
 #include <fstream>
 #include <sstream>
 
+#include "host_ports.hpp"
 #include "registry_prune.hpp"
 #include "skiff/api/value.hpp"
 #include "skiff/base/atomic_file.hpp"
@@ -116,11 +117,9 @@ Result<void> check_not_relayed(const http::Request& request) {
   return {};
 }
 
-http::ServerOptions registry_options(std::uint16_t port) {
+http::ServerOptions registry_options(UniqueFd socket) {
   http::ServerOptions options;
-  options.address = "127.0.0.1";
-  options.port = port;
-  options.port_flag = "--registry-port";
+  options.socket = socket.release();
   options.name = "registry";
   options.limits.connections = 256;
   return options;
@@ -142,24 +141,28 @@ struct LocalRegistry::Call {
   std::string tag_file() const { return "/tags/" + pki::sha256_hex(name + ":" + reference); }
 };
 
-LocalRegistry::LocalRegistry(Env env, std::string directory, uid_t owner, std::uint16_t port,
-                             RegistryLogins& logins)
-    : env_(env),
-      directory_(std::move(directory)),
-      owner_(owner),
-      logins_(logins),
-      server_(env, *this, registry_options(port)) {}
+LocalRegistry::LocalRegistry(Env env, std::string directory, uid_t owner, RegistryLogins& logins)
+    : env_(env), directory_(std::move(directory)), owner_(owner), logins_(logins) {}
 
-Result<void> LocalRegistry::listen() {
+Result<void> LocalRegistry::listen(std::uint16_t port) {
+  const ClusterPort tcp_port{port, false};
+  SKIFF_TRY(HostSockets sockets, open_host_port("127.0.0.1", tcp_port));
   std::error_code ec;
   fs::remove_all(directory_ + "/uploads", ec);
   for (const char* name : {"/blobs", "/uploads"}) {
     if (!ec) fs::create_directories(directory_ + name, ec);
   }
-  return ec ? errno_error(ec.value(), "failed to create " + directory_) : server_.listen();
+  if (ec) return errno_error(ec.value(), "failed to create " + directory_);
+  for (UniqueFd* fd : {&sockets.ipv4, &sockets.ipv6}) {
+    if (!*fd) continue;
+    SKIFF_CHECK(servers_.emplace_back(env_, *this, registry_options(std::move(*fd))).listen());
+  }
+  return {};
 }
 
-Task<void> LocalRegistry::stop() { return server_.stop(0s); }
+Task<void> LocalRegistry::stop() {
+  for (http::Server& server : servers_) co_await server.stop(0s);
+}
 
 bool LocalRegistry::reads_body(const http::Request& header) {
   return std::string_view(header.path).substr(0, header.path.rfind('/')).ends_with("/uploads");

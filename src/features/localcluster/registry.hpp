@@ -1,5 +1,5 @@
 // The image registry of a local cluster: push and pull of the OCI distribution-spec v1.1, over
-// plain HTTP on 127.0.0.1. Listing and deletion are not supported. `skiff image prune` sends
+// plain HTTP on localhost. Listing and deletion are not supported. `skiff image prune` sends
 // POST /prune[?all=true] with a digest to keep on each line, and gets the number of removed
 // manifests.
 //
@@ -27,10 +27,10 @@ inline constexpr const char* kRelayedFromNodes = "127.41.0.1";
 class LocalRegistry final : public http::BodyHandler {
  public:
   // Also serves `logins`, which outlives this.
-  LocalRegistry(Env env, std::string directory, uid_t owner, std::uint16_t port,
-                RegistryLogins& logins);
+  LocalRegistry(Env env, std::string directory, uid_t owner, RegistryLogins& logins);
 
-  Result<void> listen();
+  // May be called again if the port is in use.
+  Result<void> listen(std::uint16_t port);
   Task<void> stop();  // before the destructor
 
   bool reads_body(const http::Request& header) override;
@@ -51,9 +51,9 @@ class LocalRegistry final : public http::BodyHandler {
   std::string directory_;
   uid_t owner_;
   RegistryLogins& logins_;
-  std::deque<std::string> uploads_;  // IDs, oldest first
-  std::set<std::string> writing_;    // those with a request in progress
-  http::Server server_;
+  std::deque<std::string> uploads_;   // IDs, oldest first
+  std::set<std::string> writing_;     // those with a request in progress
+  std::deque<http::Server> servers_;  // one for each address family
 };
 
 }  // namespace skiff::localcluster

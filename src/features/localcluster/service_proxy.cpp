@@ -78,38 +78,146 @@ std::string error_response(const Error& error) {
 
 }  // namespace
 
-ServiceProxy::ServiceProxy(Env env, InitClient& init_client, uid_t owner)
-    : env_(env), init_client_(init_client), owner_(owner), acceptor_(env.executor) {}
+// A browser uses one connection for the requests of several sites, so each of them is checked.
+struct ServiceProxy::Connection {
+  explicit Connection(TcpSocket client)
+      : outside(std::move(client)), inside(outside.get_executor()) {}
 
-Result<void> ServiceProxy::listen(std::uint16_t port) {
-  tcp::acceptor acceptor(env_.executor);
-  boost::system::error_code ec;
-  acceptor.open(tcp::v4(), ec);
-  if (!ec) acceptor.set_option(tcp::acceptor::reuse_address(true), ec);
-  if (!ec) acceptor.bind({asio::ip::address_v4::loopback(), port}, ec);
-  if (!ec) acceptor.listen(tcp::acceptor::max_listen_connections, ec);
-  if (ec) return errno_error(ec.value(), "failed to listen on 127.0.0.1:" + std::to_string(port));
-  acceptor_ = std::move(acceptor);
-  return {};
+  // Returns the start of `unsent`, up to and including `delimiter`.
+  Task<Result<std::string>> peek_until(const char* delimiter) {
+    constexpr std::size_t kMaxHeadBytes = 64 * 1024;
+    boost::system::error_code ec;
+    const std::size_t size = co_await asio::async_read_until(
+        outside, asio::dynamic_buffer(unsent, kMaxHeadBytes), std::string_view(delimiter),
+        asio::redirect_error(asio::use_awaitable, ec));
+    if (ec) co_return bad_request("expected an HTTP/1 request");
+    co_return unsent.substr(0, size);
+  }
+
+  // Returns false at the end of the client's data.
+  Task<bool> has_more() {
+    if (!unsent.empty()) co_return true;
+    unsent.resize(kRelayBytes);
+    boost::system::error_code ec;
+    const std::size_t size = co_await outside.async_read_some(
+        asio::buffer(unsent), asio::redirect_error(asio::use_awaitable, ec));
+    unsent.resize(size);
+    co_return size != 0;
+  }
+
+  // Stops early at the end of the client's data.
+  Task<void> send(std::size_t bytes) {
+    while (bytes != 0) {
+      const bool more = co_await has_more();
+      if (!more) break;
+      const std::size_t size = std::min(bytes, unsent.size());
+      boost::system::error_code ignored;  // the Service may respond without reading everything
+      co_await asio::async_write(inside, asio::buffer(unsent, size),
+                                 asio::redirect_error(asio::use_awaitable, ignored));
+      unsent.erase(0, size);
+      bytes -= size;
+    }
+  }
+
+  Task<Result<void>> send_chunks() {
+    for (bool in_trailers = false;;) {
+      SKIFF_CO_TRY(const std::string line, co_await peek_until("\r\n"));
+      std::uint32_t size = 0;
+      if (!in_trailers &&
+          std::from_chars(line.data(), line.data() + line.size(), size, 16).ec != std::errc()) {
+        co_return bad_request("expected the size of a chunk");
+      }
+      in_trailers = size == 0;
+      const std::size_t bytes = line.size() + size + (in_trailers ? 0 : 2);
+      co_await send(bytes);
+      if (line == "\r\n") co_return Result<void>();
+    }
+  }
+
+  Task<Result<void>> send_request() {
+    SKIFF_CO_TRY(const std::string head, co_await peek_until("\r\n\r\n"));
+    SKIFF_CO_CHECK(check_requesting_site(head));
+    if (header_field(head, "Host") != authority)
+      co_return bad_request("this connection was made for another host");
+    asks_for_upgrade = !header_field(head, "Upgrade").empty();
+    response_start.clear();
+    co_await send(head.size());
+    if (!header_field(head, "Transfer-Encoding").empty()) co_return co_await send_chunks();
+    const auto length = parse_integer<std::size_t>(header_field(head, "Content-Length"));
+    if (length) co_await send(*length);
+    co_return Result<void>();
+  }
+
+  // Returns only after it has set `result` to an error. Otherwise the Service ends the connection.
+  Task<void> send_requests(Executor executor) {
+    for (;;) {
+      const bool more = co_await has_more();
+      if (!more) break;
+      if (asks_for_upgrade && response_start == kSwitchingProtocols) {
+        co_await send(unsent.size());
+        continue;
+      }
+      Result<void> sent = co_await send_request();
+      if (sent) continue;
+      co_await yield();  // a cancelled read is not the client's error
+      result = std::move(sent);
+      co_return;
+    }
+    boost::system::error_code ignored;
+    inside.shutdown(tcp::socket::shutdown_send, ignored);
+    Signal never(executor);
+    co_await never.wait();
+  }
+
+  Task<void> return_responses() {
+    std::string buffer(kRelayBytes, '\0');
+    for (boost::system::error_code ec; !ec;) {
+      const std::size_t size = co_await inside.async_read_some(
+          asio::buffer(buffer), asio::redirect_error(asio::use_awaitable, ec));
+      if (ec) break;
+      response_start.append(buffer, 0,
+                            std::min(size, kSwitchingProtocols.size() - response_start.size()));
+      co_await asio::async_write(outside, asio::buffer(buffer, size),
+                                 asio::redirect_error(asio::use_awaitable, ec));
+    }
+  }
+
+  static constexpr std::size_t kRelayBytes = 32 * 1024;
+  static constexpr std::string_view kSwitchingProtocols = "HTTP/1.1 101";
+
+  TcpSocket outside, inside;
+  std::string authority;          // of the first request
+  std::string unsent;             // read from the client
+  bool asks_for_upgrade = false;  // the latest request
+  std::string response_start;     // of the response to it
+  Result<void> result;
+};
+
+ServiceProxy::ServiceProxy(Env env, InitClient& init_client, uid_t owner)
+    : env_(env), init_client_(init_client), owner_(owner) {}
+
+void ServiceProxy::listen(HostSockets sockets) {
+  acceptors_.emplace_back(env_.executor, tcp::v4(), sockets.ipv4.release());
+  if (sockets.ipv6) acceptors_.emplace_back(env_.executor, tcp::v6(), sockets.ipv6.release());
 }
 
 void ServiceProxy::start(TaskGroup& group, client::Client& client) {
   tasks_ = &group;
   client_ = &client;
-  group.spawn("Service proxy", accept());
+  for (tcp::acceptor& acceptor : acceptors_) group.spawn("Service proxy", accept(&acceptor));
 }
 
 void ServiceProxy::close() {
   boost::system::error_code ignored;
-  acceptor_.close(ignored);
+  for (tcp::acceptor& acceptor : acceptors_) acceptor.close(ignored);
 }
 
-Task<void> ServiceProxy::accept() {
+Task<void> ServiceProxy::accept(tcp::acceptor* acceptor) {
   for (;;) {
     boost::system::error_code ec;
     TcpSocket socket =
-        co_await acceptor_.async_accept(asio::redirect_error(asio::use_awaitable, ec));
-    if (!acceptor_.is_open()) co_return;
+        co_await acceptor->async_accept(asio::redirect_error(asio::use_awaitable, ec));
+    if (!acceptor->is_open()) co_return;
     if (!ec) tasks_->spawn("Service connection", serve(std::move(socket)));
     if (ec) co_await env_.clock->sleep_for(100ms);  // too many open files: some will close
   }
@@ -117,17 +225,20 @@ Task<void> ServiceProxy::accept() {
 
 Task<void> ServiceProxy::serve(TcpSocket outside) {
   constexpr Duration kTimeout = 30s;
-  auto connecting = with_timeout(*env_.clock, kTimeout, "the connection", connect(&outside));
-  Result<TcpSocket> inside = co_await std::move(connecting);
-  if (!acceptor_.is_open()) co_return;
-  if (inside) {
-    relay(*tasks_, std::move(outside), std::move(*inside));
-    co_return;
-  }
-  if (inside.error().code == Code::timeout) co_return;  // browsers open connections in advance
-  const std::string response = error_response(inside.error());
+  Connection c(std::move(outside));
+  auto connecting = with_timeout(*env_.clock, kTimeout, "the connection", connect(&c));
+  c.result = co_await std::move(connecting);
   boost::system::error_code ignored;
-  co_await asio::async_write(outside, asio::buffer(response),
+  if (c.result) {
+    c.inside.set_option(tcp::no_delay(true), ignored);
+    c.outside.set_option(tcp::no_delay(true), ignored);
+    Task<void> relaying = race(c.send_requests(env_.executor), c.return_responses());
+    co_await std::move(relaying);
+  }
+  // Browsers open connections in advance.
+  if (c.result || c.result.error().code == Code::timeout) co_return;
+  const std::string response = error_response(c.result.error());
+  co_await asio::async_write(c.outside, asio::buffer(response),
                              asio::redirect_error(asio::use_awaitable, ignored));
 }
 
@@ -137,7 +248,7 @@ Task<Result<void>> ServiceProxy::check_peer(const TcpSocket* outside) {
   http::ConnectionInfo connection;
   connection.peer_address = peer.address().to_string();
   connection.peer_port = peer.port();
-  connection.local_address = "127.0.0.1";
+  connection.local_address = outside->local_endpoint(ec).address().to_string();
   connection.local_port = outside->local_endpoint(ec).port();
   auto find = [connection] { return cli::peer_uid(connection); };
   const std::optional<uid_t> uid = co_await env_.blocking->run(std::move(find));
@@ -145,27 +256,19 @@ Task<Result<void>> ServiceProxy::check_peer(const TcpSocket* outside) {
   co_return Error{Code::forbidden, "only the cluster's owner and root can use this port"};
 }
 
-Task<Result<TcpSocket>> ServiceProxy::connect(TcpSocket* outside) {
-  constexpr std::size_t kMaxHeadBytes = 64 * 1024;
-  std::string head;
-  boost::system::error_code ec;
-  co_await asio::async_read_until(*outside, asio::dynamic_buffer(head, kMaxHeadBytes), "\r\n\r\n",
-                                  asio::redirect_error(asio::use_awaitable, ec));
-  if (ec) co_return bad_request("expected an HTTP/1 request");
-  SKIFF_CO_CHECK(co_await check_peer(outside));
+Task<Result<void>> ServiceProxy::connect(Connection* connection) {
+  SKIFF_CO_TRY(const std::string head, co_await connection->peek_until("\r\n\r\n"));
+  SKIFF_CO_CHECK(co_await check_peer(&connection->outside));
   SKIFF_CO_CHECK(check_requesting_site(head));
-  const std::string authority = header_field(head, "Host");
-  SKIFF_CO_TRY(const ServiceName name, parse_service_host(authority));
+  connection->authority = header_field(head, "Host");
+  SKIFF_CO_TRY(const ServiceName name, parse_service_host(connection->authority));
   const client::Ref ref = client::resources::kServices.at(name.service);
   SKIFF_CO_TRY(const client::ObjectPtr service, co_await client_->get(ref));
   SKIFF_CO_TRY(const tcp::endpoint to,
                endpoint_of_service(api::corev1::Service(service->root()), name.port));
   auto connecting = init_client_.connect(to.address().to_string(), to.port());
-  SKIFF_CO_TRY(TcpSocket inside, co_await std::move(connecting));
-  co_await asio::async_write(inside, asio::buffer(head),
-                             asio::redirect_error(asio::use_awaitable, ec));
-  if (ec) co_return errno_error(ec.value(), "failed to send the request to the Service");
-  co_return std::move(inside);
+  SKIFF_CO_TRY(connection->inside, co_await std::move(connecting));
+  co_return Result<void>();
 }
 
 }  // namespace skiff::localcluster

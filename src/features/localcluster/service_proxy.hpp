@@ -4,12 +4,13 @@
 //   http://[PORT.]SERVICE.NAMESPACE.svc.localhost:9880/
 //
 // PORT is a name or number, and defaults to the Service's first TCP port. A connection's first
-// request chooses the Service; the bytes are then relayed unchanged. Like the registry, it admits
+// request chooses the Service; requests are relayed unchanged. Like the registry, it admits
 // only root and the cluster's owner, and no requests of other sites' web pages.
 #pragma once
 
 #include <string>
 
+#include "host_ports.hpp"
 #include "init_client.hpp"
 #include "skiff/client/http_client.hpp"
 
@@ -20,29 +21,30 @@ inline constexpr const char* kServiceProxyName = "*.svc.localhost";
 
 class ServiceProxy {
  public:
-  static constexpr std::int64_t kFirstPort = 9880;
+  static constexpr std::uint16_t kFirstPort = 9880;
 
   // `init_client` outlives this.
   ServiceProxy(Env env, InitClient& init_client, uid_t owner);
 
-  // Listens on 127.0.0.1. May be called again after a failure.
-  Result<void> listen(std::uint16_t port);
+  void listen(HostSockets sockets);
   // Serves connections in `group`, which must end before *this and `client`.
   void start(TaskGroup& group, client::Client& client);
   // Call it before cancelling the group, so that no further task is started there.
   void close();
 
  private:
-  Task<void> accept();
+  struct Connection;
+
+  Task<void> accept(asio::ip::tcp::acceptor* acceptor);
   Task<void> serve(TcpSocket outside);
   Task<Result<void>> check_peer(const TcpSocket* outside);
-  // Returns a connection to the Service, which has received what was read from `outside`.
-  Task<Result<TcpSocket>> connect(TcpSocket* outside);
+  // Reads the header of the first request, and connects to its Service.
+  Task<Result<void>> connect(Connection* connection);
 
   Env env_;
   InitClient& init_client_;
   uid_t owner_;
-  asio::ip::tcp::acceptor acceptor_;
+  std::vector<asio::ip::tcp::acceptor> acceptors_;
   TaskGroup* tasks_ = nullptr;
   client::Client* client_ = nullptr;
 };

@@ -1,5 +1,6 @@
 #include "supervisor.hpp"
 
+#include <fcntl.h>
 #include <sched.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
@@ -85,10 +86,12 @@ Result<std::string> install_program(const cli::LocalCluster& cluster, const std:
 class Supervisor {
  public:
   Supervisor(asio::io_context& io, cli::LocalCluster cluster, cli::LocalClusterSettings settings,
-             PortChoice choice, std::string program, InitProcess init, sys::Cgroups* cgroups)
+             PortChoice choice, HostPorts host_ports, std::string program, InitProcess init,
+             sys::Cgroups* cgroups)
       : cluster_(std::move(cluster)),
         settings_(std::move(settings)),
-        choice_(std::move(choice)),
+        choice_(choice),
+        host_ports_(std::move(host_ports)),
         program_(std::move(program)),
         cgroups_(cgroups),
         blocking_(1),
@@ -117,7 +120,7 @@ class Supervisor {
  private:
   Task<Result<void>> start() {
     SKIFF_CO_CHECK(co_await init_client_.start(tasks_));
-    ports_ = std::make_unique<PortForwarder>(env_, init_client_, settings_.address,
+    ports_ = std::make_unique<PortForwarder>(env_, init_client_, host_ports_, settings_.address,
                                              cluster_.file("ports"));
     SKIFF_CO_CHECK(open_ports());  // chooses the registry's port
     egress_ = std::make_unique<EgressProxy>(env_, init_client_, *ports_,
@@ -125,8 +128,7 @@ class Supervisor {
     egress_->allow_host_ports(settings_.allow_host_ports);
     egress_->alias_registry(settings_.original_registry_ports);
     egress_->start();
-    SKIFF_CO_TRY(const std::string service_proxy_address, open_service_proxy());
-    SKIFF_CO_CHECK(ports_->start(settings_, service_proxy_address));
+    SKIFF_CO_CHECK(start_forwarding());
     SKIFF_CO_CHECK(update_node_resolv_conf(cluster_));
     tasks_.spawn("search domains", follow_search_domains());
     SKIFF_CO_CHECK(start_server());
@@ -138,26 +140,26 @@ class Supervisor {
 
   Result<void> open_ports() {
     const std::pair wanted(settings_.port, settings_.registry_port);
-    // The registry chooses its port first, unless that of the API server is fixed.
-    if (choice_.fixed_port) choice_.avoided.push_back(std::to_string(settings_.port));
-    SKIFF_CHECK(listen_on_free_port(settings_.registry_port, choice_.fixed_registry_port,
-                                    [this] { return start_registry(); }));
-    SKIFF_CHECK(listen_on_free_port(settings_.port, choice_.fixed_port,
-                                    [this] { return ports_->open_api_port(settings_); }));
+    registry_ = std::make_unique<LocalRegistry>(env_, cluster_.file("registry"),
+                                                static_cast<uid_t>(settings_.user), logins_);
+    SKIFF_CHECK(open_port(settings_.registry_port, choice_.fixed_registry_port,
+                          [this](std::uint16_t port) -> Result<void> {
+                            if (choice_.fixed_port && port == settings_.port)
+                              return bad_request("--port and --registry-port must differ");
+                            return registry_->listen(port);
+                          }));
+    SKIFF_CHECK(open_port(settings_.port, choice_.fixed_port,
+                          [this](std::uint16_t port) { return ports_->open_api_port(port); }));
     if (wanted == std::pair(settings_.port, settings_.registry_port)) return {};
     return cluster_.save(settings_);
   }
 
-  // Returns its address.
-  Result<std::string> open_service_proxy() {
-    for (const std::string& text : settings_.publish) {
-      SKIFF_TRY(const cli::PublishedPort published, cli::PublishedPort::parse(text));
-      choice_.avoided.push_back(std::to_string(published.host));
-    }
-    std::int64_t port = ServiceProxy::kFirstPort;
-    SKIFF_CHECK(listen_on_free_port(
-        port, false, [&] { return service_proxy_.listen(static_cast<std::uint16_t>(port)); }));
-    return "127.0.0.1:" + std::to_string(port);
+  Result<void> start_forwarding() {
+    const ClusterPort wanted{ServiceProxy::kFirstPort, false};
+    SKIFF_TRY(HostSockets sockets, host_ports_.open("127.0.0.1", wanted, "services"));
+    const std::string address = "127.0.0.1:" + std::to_string(sockets.port);
+    service_proxy_.listen(std::move(sockets));
+    return ports_->start(settings_, address);
   }
 
   // They change with the host's network, for example when a VPN connects.
@@ -170,27 +172,16 @@ class Supervisor {
     }
   }
 
-  // Calls `listen` with each `port` from the current one until it succeeds.
-  Result<void> listen_on_free_port(std::int64_t& port, bool fixed,
-                                   const std::function<Result<void>()>& listen) const {
-    if (fixed) return listen();
-    constexpr std::int64_t kTries = 1000;
-    Result<void> result = unavailable("failed to find a free port");
-    for (const auto last = std::min<std::int64_t>(port + kTries, UINT16_MAX); port <= last;
-         ++port) {
-      if (std::ranges::count(choice_.avoided, std::to_string(port)) == 0) result = listen();
-      if (result) break;
-    }
-    return result;
-  }
-
-  Result<void> start_registry() {
-    auto registry = std::make_unique<LocalRegistry>(
-        env_, cluster_.file("registry"), static_cast<uid_t>(settings_.user),
-        static_cast<std::uint16_t>(settings_.registry_port), logins_);
-    SKIFF_CHECK(registry->listen());
-    registry_ = std::move(registry);
-    return {};
+  // Until the cluster has run, `setting` is only where the search for a port starts.
+  Result<void> open_port(std::int64_t& setting, bool fixed,
+                         const std::function<Result<void>(std::uint16_t)>& listen) {
+    const auto wanted = static_cast<std::uint16_t>(setting);
+    if (fixed) return listen(wanted);
+    if (cluster_.read_kubeconfig() && listen(wanted)) return {};
+    return host_ports_.open_free({wanted, false}, [&](std::uint16_t port) {
+      setting = port;
+      return listen(port);
+    });
   }
 
   Result<void> start_machine(int number, const std::vector<std::string>& flags) {
@@ -319,6 +310,7 @@ class Supervisor {
   // SIGHUP applies changed settings, SIGTERM shuts the nodes down, and SIGINT kills them.
   Task<void> wait_for_signals() {
     asio::signal_set signals(env_.executor, SIGINT, SIGTERM, SIGHUP);
+    release_inherited_lock();
     for (;;) {
       const int number = co_await signals.async_wait(asio::use_awaitable);
       if (const auto reloaded = cluster_.settings(); number == SIGHUP && reloaded) {
@@ -338,6 +330,7 @@ class Supervisor {
   cli::LocalCluster cluster_;
   cli::LocalClusterSettings settings_;
   PortChoice choice_;
+  HostPorts host_ports_;
   std::string program_;
   sys::Cgroups* cgroups_;
   RealClock clock_;
@@ -363,7 +356,7 @@ class Supervisor {
 };
 
 Result<int> run_supervisor(const cli::LocalCluster& cluster, const std::string& executable,
-                           const PortChoice& choice) {
+                           PortChoice choice, std::vector<std::string> clusters) {
   SKIFF_CHECK(cluster.acquire_lock());
   SKIFF_TRY(const std::string program, install_program(cluster, executable));
   SKIFF_TRY(const cli::LocalClusterSettings settings, cluster.settings());
@@ -373,7 +366,8 @@ Result<int> run_supervisor(const cli::LocalCluster& cluster, const std::string& 
   int exit_code = 0;
   {
     asio::io_context io(1);
-    Supervisor supervisor(io, cluster, settings, choice, program, init, cgroups.get());
+    Supervisor supervisor(io, cluster, settings, choice, HostPorts(cluster, std::move(clusters)),
+                          program, init, cgroups.get());
     run_to_completion(io, supervisor.run(&exit_code));
   }  // all processes in the namespaces have exited
   if (cgroups) {
@@ -390,8 +384,12 @@ std::vector<std::string> PortChoice::to_flags() const {
   std::vector<std::string> out;
   if (fixed_port) out.emplace_back("--fixed-port");
   if (fixed_registry_port) out.emplace_back("--fixed-registry-port");
-  for (const std::string& port : avoided) out.push_back("--avoid=" + port);
   return out;
+}
+
+void release_inherited_lock() {
+  const UniqueFd null(::open("/dev/null", O_RDONLY | O_CLOEXEC));
+  if (::dup2(null.get(), STDIN_FILENO) < 0) ::close(STDIN_FILENO);
 }
 
 int supervisor_main(std::vector<std::string> args) {
@@ -399,13 +397,12 @@ int supervisor_main(std::vector<std::string> args) {
   cli::Flags flags;
   flags.add("fixed-port", &choice.fixed_port, "", "");
   flags.add("fixed-registry-port", &choice.fixed_registry_port, "", "");
-  flags.add("avoid", &choice.avoided, "PORT,...", "");
   const auto positional = flags.parse(args);
-  if (!positional || positional->size() != 2) return 1;
+  if (!positional || positional->size() < 3) return 1;
   process::raise_file_limit();
   ::umask(022);
-  const auto code =
-      run_supervisor(cli::LocalCluster::at(positional->front()), positional->back(), choice);
+  const auto code = run_supervisor(cli::LocalCluster::at(positional->front()), (*positional)[1],
+                                   choice, {positional->begin() + 2, positional->end()});
   if (code) return *code;
   std::fprintf(stderr, "skiff: %s\n", code.error().message.c_str());
   return 1;

@@ -1,6 +1,10 @@
 // The supervisor of a local cluster, its only process outside the namespaces. It starts the
 // namespace init (namespace_init.hpp), forwards host ports and egress traffic, and cleans up on
-// termination. `skiff up` runs it in the background as `skiff keep DIRECTORY PROGRAM FLAGS`.
+// termination. `skiff up` runs it in the background as `skiff keep DIRECTORY PROGRAM CLUSTERS...`,
+// with the directories of the other clusters.
+//
+// Its standard input is the command's ClusterLock. It holds that until it has saved its ports and
+// handles signals, so that no other command interferes if the first one is killed.
 #pragma once
 
 #include <string>
@@ -13,10 +17,12 @@ namespace skiff::localcluster {
 struct PortChoice {
   bool fixed_port = false;  // fail instead of trying the next one
   bool fixed_registry_port = false;
-  std::vector<std::string> avoided;  // ports of other clusters, which may be stopped
 
   std::vector<std::string> to_flags() const;
 };
+
+// Replaces standard input by /dev/null.
+void release_inherited_lock();
 
 int supervisor_main(std::vector<std::string> args);
 

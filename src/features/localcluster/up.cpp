@@ -51,14 +51,25 @@ std::string self_executable() {
   return fs::read_symlink("/proc/self/exe", ec);
 }
 
+struct SupervisorStart {
+  PortChoice ports;
+  const ClusterLock* lock = nullptr;
+};
+
 // Starts the supervisor as a daemon in its own session, detached from the terminal.
-Result<pid_t> start_supervisor(const cli::LocalCluster& cluster, const PortChoice& ports) {
+Result<pid_t> start_supervisor(const cli::LocalCluster& cluster, const SupervisorStart& start) {
   const std::string program = self_executable();
   std::error_code ec;  // nodes cannot follow symbolic links on the host
   const DelegatedScope scope = find_delegated_scope();
   std::vector<std::string> command = scope.command;
   command.insert(command.end(), {program, "keep", fs::canonical(cluster.directory(), ec), program});
-  for (const std::string& flag : ports.to_flags()) command.push_back(flag);
+  std::set<std::string> directories;
+  for (const cli::LocalCluster& one : cli::LocalCluster::all()) {
+    directories.insert(fs::path(one.directory()).parent_path());
+  }
+  directories.insert(fs::path(cluster.directory()).parent_path());
+  command.insert(command.end(), directories.begin(), directories.end());
+  for (const std::string& flag : start.ports.to_flags()) command.push_back(flag);
   std::vector<char*> argv(command.size() + 1);
   for (std::size_t i = 0; i < command.size(); ++i) argv[i] = command[i].data();
   // The cluster inherits only the proxy settings and login_variables() from this shell.
@@ -76,7 +87,7 @@ Result<pid_t> start_supervisor(const cli::LocalCluster& cluster, const PortChoic
   const std::string log = cluster.file("log");
   posix_spawn_file_actions_t files;
   posix_spawn_file_actions_init(&files);
-  posix_spawn_file_actions_addopen(&files, 0, "/dev/null", O_RDONLY, 0);
+  posix_spawn_file_actions_adddup2(&files, start.lock->fd(), 0);
   posix_spawn_file_actions_addopen(&files, 1, log.c_str(), O_WRONLY | O_CREAT | O_APPEND, 0600);
   posix_spawn_file_actions_adddup2(&files, 1, 2);
   posix_spawnattr_t attributes;
@@ -129,7 +140,7 @@ Task<Result<AdminClient>> wait_until_ready(Env env, cli::LocalCluster cluster, s
 
 // Saves the settings and has the supervisor apply them, starting it if necessary.
 Task<Result<void>> apply_settings(Env env, cli::LocalCluster cluster,
-                                  cli::LocalClusterSettings settings, PortChoice ports) {
+                                  cli::LocalClusterSettings settings, SupervisorStart start) {
   SKIFF_CO_CHECK(cluster.save(settings));
   if (const pid_t supervisor = cluster.supervisor(); supervisor != 0) {
     if (cluster.paused()) SKIFF_CO_CHECK(signal_cluster(cluster, SIGCONT));
@@ -138,7 +149,7 @@ Task<Result<void>> apply_settings(Env env, cli::LocalCluster cluster,
   }
   std::error_code ec;
   for (const char* name : {"log", "ports"}) fs::remove(cluster.file(name), ec);
-  SKIFF_CO_TRY(const pid_t pid, start_supervisor(cluster, ports));
+  SKIFF_CO_TRY(const pid_t pid, start_supervisor(cluster, start));
   while (cluster.supervisor() == 0 && ::waitpid(pid, nullptr, WNOHANG) == 0) {
     co_await env.clock->sleep_for(1ms);
   }
@@ -252,12 +263,12 @@ Task<Result<void>> add_standard_class(client::HttpClient* client, std::vector<st
 // Changes the cluster from the settings `before` to `after`.
 Task<Result<void>> reconcile_cluster(Env env, cli::LocalCluster cluster,
                                      cli::LocalClusterSettings before,
-                                     cli::LocalClusterSettings after, PortChoice ports) {
+                                     cli::LocalClusterSettings after, SupervisorStart start) {
   // Fewer nodes and new labels are recorded only after checks that need the API server.
   cli::LocalClusterSettings first = after;
   first.nodes = std::max(before.nodes, after.nodes);
   first.labels = before.labels;
-  SKIFF_CO_CHECK(co_await apply_settings(env, cluster, first, ports));
+  SKIFF_CO_CHECK(co_await apply_settings(env, cluster, first, start));
   SKIFF_CO_TRY(const AdminClient client, co_await wait_until_ready(env, cluster, after.nodes));
   SKIFF_CO_TRY(const cli::LocalClusterSettings running, cluster.settings());
   after.port = running.port;
@@ -267,7 +278,7 @@ Task<Result<void>> reconcile_cluster(Env env, cli::LocalCluster cluster,
   }
   SKIFF_CO_CHECK(co_await apply_labels(client.get(), before.labels, after));
   if (after.nodes < first.nodes || after.labels != first.labels) {
-    SKIFF_CO_CHECK(co_await apply_settings(env, cluster, after, ports));
+    SKIFF_CO_CHECK(co_await apply_settings(env, cluster, after, start));
   }
   for (std::int64_t number = kMaxMachines; number > after.nodes; --number) {
     const std::string name = cli::node_name(number);
@@ -378,9 +389,13 @@ Task<Result<void>> unless_interrupted(Env env, Task<Result<void>> work) {
   co_return result;
 }
 
-Task<Result<void>> up(Env env, UpArguments requested) {
+Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
   SKIFF_CO_TRY(const cli::LocalCluster cluster, resolve_cluster(requested.name));
-  SKIFF_CO_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+  std::optional<ClusterLock> lock;
+  if (held == nullptr) {
+    SKIFF_CO_TRY(ClusterLock acquired, ClusterLock::acquire_intact(cluster));
+    held = &lock.emplace(std::move(acquired));
+  }
   const bool is_new = requested.create && !cluster.exists();
   if (is_new) SKIFF_CO_CHECK(check_directory_is_unused(cluster));
   SKIFF_CO_TRY(cli::LocalClusterSettings settings, settings_for(cluster, requested));
@@ -394,8 +409,9 @@ Task<Result<void>> up(Env env, UpArguments requested) {
                                          " of the cluster \"" + cluster.name() + "\""));
   }
   const TimePoint start_time = env.clock->now();
-  const PortChoice ports = port_choice(cluster, requested);
-  auto reconciling = reconcile_cluster(env, cluster, before, settings, ports);
+  const SupervisorStart start{
+      {requested.given.contains("port"), requested.given.contains("registry-port")}, held};
+  auto reconciling = reconcile_cluster(env, cluster, before, settings, start);
   const Result<void> ready = co_await unless_interrupted(env, std::move(reconciling));
   if (!ready) {
     const bool ended = cluster.supervisor() == 0 && ready.error().code != Code::canceled;
@@ -426,8 +442,8 @@ Task<Result<void>> up(Env env, UpArguments requested) {
 
 }  // namespace
 
-int bring_up(const char* command, const UpArguments& requested) {
-  int code = cli::run_command(command, [&](Env env) { return up(env, requested); });
+int bring_up(const char* command, const UpArguments& requested, const ClusterLock* held) {
+  int code = cli::run_command(command, [&](Env env) { return up(env, requested, held); });
   std::fflush(stdout);
   for (const std::string& image : requested.images) {
     const char* verb = image.starts_with('/') ? "import" : "load";

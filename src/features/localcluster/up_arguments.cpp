@@ -5,6 +5,7 @@
 #include <cstdio>
 #include <filesystem>
 
+#include "host_ports.hpp"
 #include "node_config.hpp"
 #include "node_size.hpp"
 #include "operations.hpp"
@@ -177,6 +178,12 @@ Result<void> check_labels(const cli::LocalClusterSettings& s) {
   return {};
 }
 
+Result<void> check_port(const std::string& address, std::int64_t number) {
+  const ClusterPort port{static_cast<std::uint16_t>(number), false};
+  SKIFF_CHECK(open_host_port(address, port));
+  return {};
+}
+
 // Only gives early and clear errors: a port is taken when the supervisor listens on it.
 Result<void> check_ports(const cli::LocalClusterSettings& s, const UpArguments& requested) {
   const std::int64_t port = requested.given.contains("port") ? s.port : 0;
@@ -249,20 +256,6 @@ Result<UpArguments> parse_up_arguments(std::vector<std::string> args) {
   return a;
 }
 
-PortChoice port_choice(const cli::LocalCluster& cluster, const UpArguments& requested) {
-  PortChoice choice{
-      requested.given.contains("port"), requested.given.contains("registry-port"), {}};
-  if (cluster.read_kubeconfig()) return choice;  // it has run before
-  // So that the ports of other clusters stay the same when they are started again.
-  for (const cli::LocalCluster& other : cli::LocalCluster::all()) {
-    const auto theirs = other.settings();
-    if (!theirs || other.directory() == cluster.directory()) continue;
-    choice.avoided.push_back(std::to_string(theirs->port));
-    choice.avoided.push_back(std::to_string(theirs->registry_port));
-  }
-  return choice;
-}
-
 Result<cli::LocalClusterSettings> settings_for(const cli::LocalCluster& cluster,
                                                const UpArguments& requested) {
   cli::LocalClusterSettings before;
@@ -299,6 +292,11 @@ Result<cli::LocalClusterSettings> settings_for(const cli::LocalCluster& cluster,
   SKIFF_CHECK(check_server_flags(s.server_flags));
   if (cluster.supervisor() == 0) {
     SKIFF_CHECK(check_ports(s, requested));
+    for (const unsigned port : unavailable_ports(cluster, s.address)) {
+      std::fprintf(
+          stderr,
+          "warning: the cluster's port %u is in use, so it gets another one; see skiff ls\n", port);
+    }
   } else if (const std::string flag = flag_needing_restart(before, s); !flag.empty()) {
     return bad_request("failed to change " + flag + ": the cluster \"" + cluster.name() +
                        "\" is running; run skiff stop " + cluster.name() + " first");

@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "operations.hpp"
 #include "skiff/cli/local_cluster.hpp"
 #include "supervisor.hpp"
 
@@ -35,9 +36,8 @@ Result<UpArguments> parse_up_arguments(std::vector<std::string> args);
 Result<cli::LocalClusterSettings> settings_for(const cli::LocalCluster& cluster,
                                                const UpArguments& requested);
 
-PortChoice port_choice(const cli::LocalCluster& cluster, const UpArguments& requested);
-
 // Creates, starts or updates the cluster. Returns the exit code of `command`. In up.cpp.
-int bring_up(const char* command, const UpArguments& requested);
+// Takes the ClusterLock, unless the caller has it in `held`.
+int bring_up(const char* command, const UpArguments& requested, const ClusterLock* held = nullptr);
 
 }  // namespace skiff::localcluster

@@ -13,7 +13,7 @@ import threading
 
 import harness
 from harness import busybox_pod, check, wait_for
-from ingress_fixtures import ingress, resource, serve
+from ingress_fixtures import ingress, resource, serve, service
 from local_clusters import LocalCluster
 
 UID = 12347
@@ -73,6 +73,7 @@ def start():
     output = user.up("up", "--allow-host-ports", "5432,5433,5005")
     ports.update(
         ingress=int(re.search(r"NAME.localhost:(\d+)", output)[1]),
+        services=int(re.search(r"svc.localhost:(\d+)", output)[1]),
         registry=int(re.search(r"Registry: localhost:(\d+)", output)[1]),
     )
     archive = user.home / "busybox.tar"
@@ -136,6 +137,31 @@ def registry_refuses_browsers_and_relays():
     )
 
 
+def localhost_includes_ipv6():
+    for name, expected in ("registry", 200), ("services", 400):
+        connection = http.client.HTTPConnection("::1", ports[name], timeout=10)
+        connection.request("GET", "/v2/", headers={"Host": "localhost"})
+        check(connection.getresponse().status == expected, f"{name} is not on ::1")
+
+
+def service_proxy_checks_every_request():
+    create(*service("echo", ["10.41.1.1"], 5432))
+    host = {"Host": "echo.default.svc.localhost"}
+    wait_for("the Service", lambda: status("services", **host) == 200)
+    for refused, expected in ({"Origin": "https://evil.example"}, 403), ({"Host": "rebound.example"}, 400):
+        connection = http.client.HTTPConnection("127.0.0.1", ports["services"], timeout=10)
+        for body, more in (b"x" * 100_000, {}), (iter([b"\r\n" * 25_000] * 2), {"Upgrade": "declined"}):
+            connection.request("POST", "/", body, {**host, **more})
+            check(json.load(connection.getresponse())["bytes"] == 100_000, "the body is incomplete")
+        connection.request("POST", "/", headers={**host, **refused})
+        check(connection.getresponse().status == expected, f"{refused} was accepted on a used connection")
+    with socket.create_connection(("127.0.0.1", ports["services"]), 10) as upgraded:
+        upgraded.sendall(f"GET /switch HTTP/1.1\r\nHost: {host['Host']}\r\nUpgrade: h2c\r\n\r\n".encode())
+        check(b" 101 " in upgraded.recv(1000), "the upgrade has failed")
+        upgraded.sendall(b"GET / HTTP/1.1\n\n")
+        check(b" 200 " in upgraded.recv(1000), "an upgraded connection is not relayed")
+
+
 def open_connections_do_not_stop_dns():
     silent = socket.create_server(("127.0.0.1", 5433))
     silent.settimeout(60)
@@ -154,6 +180,8 @@ STEPS = [
     ingress_works,
     ingress_stays_off_the_loopback_interface,
     registry_refuses_browsers_and_relays,
+    localhost_includes_ipv6,
+    service_proxy_checks_every_request,
     open_connections_do_not_stop_dns,
 ]
 sys.exit(

@@ -445,16 +445,33 @@ def a_file_brings_no_access_to_the_host():
         "contexts": [{"kubeconfig": str(outside / "canary"), "name": "x", "madeKubeconfig": True}],
     }
     entries = entries_of(user.home / "one.skiff")
+    etc = next(n for n, (info, _) in enumerate(entries) if info.name == "node-1/root/etc")
+    entries.insert(etc + 1, entry("node-1/root/etc/ld.so.preload"))
     write_export([(i, json.dumps(settings).encode() if i.name == "cluster.yaml" else data) for i, data in entries])
     output = user.up("clone", "hostile.skiff", "new", "--wait=0")
     for flag in ("--address", "--mounts", "--allow-host-ports", "--encryption-keys-command", "--write-kubeconfig"):
         check(flag in output, f"{flag} is not mentioned: {output}")
     stored = (user.clusters / "new/cluster.yaml").read_text()
     check("outside" not in stored and "0.0.0.0" not in stored and "allowHostPorts" not in stored, stored)
+    own = user.clusters / "new"
+    check(not list(own.rglob("ld.so.preload")), "the file chooses the libraries of a node")
+    user.apply("new", pod_with({"hostPath": {"path": str(own)}}, "settings"))
+    user.on("new", "wait", "--for=jsonpath={.status.reason}=PodSecurity", "pod/settings", "--timeout=60s")
+    user.on("new", "delete", "pod/settings")
+    user.up("stop", "new")
+    user.up("up", "new", "--", "--node-pod-security", "privileged")
+    for name, path in ("direct", str(own)), ("below-host", f"/host{own}"):
+        user.apply("new", pod_with({"hostPath": {"path": path}}, name))
+        user.on("new", "wait", "--for=condition=Ready", f"pod/{name}", "--timeout=60s")
+        files = [f"/data/{file}" for file in ("cluster.yaml", "saved/cluster.yaml", "skiff", "proxy.env")]
+        errors = user.on("new", "exec", name, "--", "busybox", "touch", *files, ok=False).stderr
+        check(errors.count("Read-only") == len(files), f"a pod can write to {path}: {errors}")
+    user.on("new", "delete", "pod/direct", "pod/below-host")
     readers = {"through-host": f"/host{outside}", "through-home": str(outside)}
     user.apply("new", *(pod_with({"hostPath": {"path": path}}, name) for name, path in readers.items()))
     user.on("new", "wait", "--for=condition=Ready", *(f"pod/{name}" for name in readers), "--timeout=60s")
     user.up("export", "--current", "new", "one.skiff")
+    refused("default/through-home", "clone", "one.skiff", "allowed")
     user.up("clone", "one.skiff", "allowed", "--allow-host-paths")
     for name in readers:
         seen = [user.on(cluster, "exec", name, "--", "ls", "/data").stdout for cluster in ("new", "allowed")]

@@ -2,10 +2,14 @@
 """Local clusters start and end in parallel, and `skiff down` deletes only what was meant."""
 import concurrent.futures
 import json
+import os
+import pathlib
 import shutil
+import signal
+import socket
 
 import harness
-from harness import check
+from harness import check, wait_for
 from local_clusters import LocalCluster
 
 harness.fetch_kubectl()
@@ -54,6 +58,73 @@ def up_and_down_in_parallel():
     if "c" in names():
         user.kubectl("--context", "skiff-c", "get", "node", "node-1")
         user.up("down", "c")
+
+
+def ports_stay_with_their_cluster():
+    def ports(name):
+        def listed():
+            cluster = next(c for c in json.loads(user.up("ls", "-o", "json")) if c["name"] == name)
+            found = [(p["name"], p["address"]) for p in cluster["ports"]]
+            # Two for Ingresses, one for all Services, and a load balancer and node port each for TCP and UDP.
+            return len(found) == 7 and [*found, cluster["server"], cluster["registry"]]
+
+        return wait_for(f"the ports of {name}", listed)
+
+    user.up("up", "a")
+    spec = {"type": "LoadBalancer", "ports": [{"name": p.lower(), "port": 5432, "protocol": p} for p in ("TCP", "UDP")]}
+    (user.home / "db.json").write_text(
+        json.dumps({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "db"}, "spec": spec})
+    )
+    user.kubectl("create", "-f", "db.json")
+    original = ports("a")
+    in_parallel("stop a", "stop a")
+    user.up("clone", "a", "b")
+    copy = ports("b")
+    check(not set(original) & set(copy), f"the copy has ports of the stopped original: {copy}")
+    in_parallel("start a", "start a")
+    check(ports("a") == original, "the original's ports have moved")
+    user.up("down", "a")
+    in_parallel("reset b", "reset b")
+    check(ports("b") == copy, "a reset has moved the ports")
+    user.up("stop", "b")
+    with socket.create_server(("127.0.0.1", 5433)):
+        check("port 5433 is in use" in skiff("start b").stderr, "a port has moved without a warning")
+    user.up("down", "b")
+
+
+def exports_to_one_file_take_turns():
+    in_parallel(*["export precious same.skiff"] * 3)
+    check([path.name for path in user.home.glob("same.*")] == ["same.skiff"], "files are left")
+
+
+def kill_when(line, condition):
+    process = user.spawn(*line.split())
+    wait_for(f"the moment to kill skiff {line}", condition, pause=0.001)
+    process.kill()
+    process.communicate()
+
+
+def killed_commands_can_be_followed_by_any_other():
+    kill_when("up a", (CLUSTERS / "a/log").exists)
+    user.up("up", "a")
+
+    command = f"\0keep\0{CLUSTERS}/a\0"
+    processes = [p for p in pathlib.Path("/proc").glob("[0-9]*") if command in harness.text_of(p / "cmdline")]
+    (supervisor,) = [int(p.name) for p in processes if os.getsid(int(p.name)) == int(p.name)]
+    os.kill(supervisor, signal.SIGSTOP)
+    try:
+        kill_when("stop a", lambda: "ShdPnd:\t0000000000004000" in harness.text_of(f"/proc/{supervisor}/status"))
+    finally:
+        os.kill(supervisor, signal.SIGCONT)
+    user.up("start", "a")
+    check(command not in harness.text_of(f"/proc/{supervisor}/cmdline"), "the cluster is about to stop")
+
+    lock = user.home / ".kube/config.lock"
+    lock.touch(0)  # as kubectl does
+    kill_when("down a", lambda: user.up("ls").count(" running ") == 1)
+    lock.unlink()
+    skiff("down a")
+    check(names() == ["precious"] and contexts() == ["skiff-precious", "work"], f"{contexts()} for {names()}")
 
 
 def down_never_guesses():
@@ -130,6 +201,7 @@ def a_mount_is_not_entered():
         check((user.home / "disk/row").exists(), "mounted files were deleted")
     finally:
         user.run("umount", point)
+    check("partly deleted" in skiff("start precious").stderr, "a part of a cluster was started")
     code, output = on_terminal("down precious", "y\n")
     check(code == 0 and not CLUSTERS.exists() and contexts() == ["work"], output)
 
@@ -140,6 +212,9 @@ raise SystemExit(
         [
             clusters_start_in_parallel,
             up_and_down_in_parallel,
+            ports_stay_with_their_cluster,
+            exports_to_one_file_take_turns,
+            killed_commands_can_be_followed_by_any_other,
             down_never_guesses,
             foreign_directories_are_kept,
             a_node_with_data_is_kept,

@@ -55,6 +55,19 @@ class LocalCluster:
             harness.check_exit(done, " ".join(map(str, args)))
         return done
 
+    def spawn(self, *args):
+        return subprocess.Popen(
+            [str(w) for w in (self.skiff, *args)],
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            env=self.env,
+            cwd=self.home,
+            user=self.uid,
+            group=self.uid,
+            extra_groups=[],
+        )
+
     def up(self, *args, **kwargs):
         return self.run(self.skiff, *args, **kwargs).stdout
 
@@ -98,19 +111,6 @@ class RootlessUser(LocalCluster):
             (self.home / name).write_text(harness.text_of(f"/etc/{name}") + line + "\n")
             (self.home / name).chmod(0o644)
             subprocess.run(["mount", "--bind", self.home / name, f"/etc/{name}"], check=True)
-
-    def spawn(self, *args):
-        return subprocess.Popen(
-            [str(w) for w in (self.skiff, *args)],
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            env=self.env,
-            cwd=self.home,
-            user=self.uid,
-            group=self.uid,
-            extra_groups=[],
-        )
 
     def at_once(self, *commands):
         """Runs skiff commands in parallel. Returns the exit code and output of each."""

@@ -17,8 +17,9 @@ using Patterns = std::span<const char* const>;
 
 // What is not listed is saved, so that a new kind of data is not lost.
 constexpr const char* kUnsavedOfCluster[] = {
-    "cgroup", "connect", "resolv.conf*", "cluster.yaml*",    "join-token*",  "lock",
-    "log",    "ports*",  "proxy.env*",   "registry/uploads", kSaveDirectory, "skiff"};
+    "cgroup",       "connect", "resolv.conf*",  "cluster.yaml*", "join-token*",
+    "lock",         "log",     "ports*",        "proxy.env*",    "registry/uploads",
+    kSaveDirectory, "skiff",   kStoppingMarker, kDeletingMarker};
 constexpr const char* kUnsavedOfNode[] = {
     // The node's identity.
     "agent.json*", "kubeconfig*", "node.json*", "pki*", "raft", "server.json", "servers*",
@@ -90,6 +91,13 @@ bool describes_save(std::string_view path) {
 }
 
 bool outlives_reset(std::string_view name) { return is_covered(kKeptByReset, name); }
+
+bool is_node_system_file(std::string_view path) {
+  const std::string in_node = std::string(path_in_node(path)) + "/";
+  constexpr std::string_view kLogs = "root/var/log/pods/";
+  if (in_node.starts_with(kLogs) || kLogs.starts_with(in_node)) return false;
+  return in_node.starts_with("root/") || in_node.starts_with("cni/");
+}
 
 Result<sys::Transfer> saved_files(const sys::TreeEntry& entry) {
   if (is_unsaved(entry.path)) return sys::Transfer::skip;

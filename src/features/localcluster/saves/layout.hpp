@@ -21,6 +21,10 @@ Result<sys::Transfer> saved_files(const sys::TreeEntry& entry);
 // For the entries of node-1 that a reset keeps, apart from its keys: backups and records.
 bool outlives_reset(std::string_view name);
 
+// Whether `path` is where a node looks for configuration, libraries or plugins, which it runs with
+// its own privileges. That is all of its root file system but the containers' logs.
+bool is_node_system_file(std::string_view path);
+
 // Fails unless `entry` is a part of a save that cannot lead a node's own writes and deletions out
 // of the cluster's directory, which is `directory` on the nodes ("": not known yet).
 Result<void> check_portable(const sys::TreeEntry& entry, const std::string& directory);

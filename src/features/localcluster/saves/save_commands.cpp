@@ -22,6 +22,7 @@
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/kubeconfig_file.hpp"
 #include "skiff/cli/local_user.hpp"
+#include "skiff/cli/lock_file.hpp"
 #include "skiff/cli/paths.hpp"
 #include "skiff/cli/user_kubeconfig.hpp"
 #include "skiff/linux/system.hpp"
@@ -95,7 +96,7 @@ void report_omitted(const CopiedSettings& copy) {
 Result<SavedCluster> stage_copy_of(const cli::LocalCluster& cluster, const Staging& staging,
                                    const SaveArguments& a) {
   SKIFF_CHECK(files::make_private_directory(staging.file(kStagedCluster)));
-  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
   if (a.current || !has_save(cluster)) {
     std::printf("Copying \"%s\" as it is now.\n", cluster.name().c_str());
     return SavedCluster::capture(cluster, staging, staging.file(kStagedSave));
@@ -109,12 +110,13 @@ Result<SavedCluster> stage_copy_of(const cli::LocalCluster& cluster, const Stagi
 
 // The same for an exported file. `directory` is that of the new cluster.
 Result<SavedCluster> stage_file(const std::string& path, const Staging& staging,
-                                const std::string& directory) {
+                                const std::string& directory, const SaveArguments& a) {
   const UniqueFd file(::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
   if (!file) return errno_error(errno, "failed to open the file");
   SKIFF_CHECK(files::make_private_directory(staging.file(kStagedCluster)));
   const auto admit = [&, rootless = ::geteuid() != 0](sys::TreeEntry& entry) -> Result<bool> {
     SKIFF_CHECK(check_portable(entry, directory));
+    if (!a.allow_host_paths && is_node_system_file(entry.path)) return false;
     const bool is_whiteout = S_ISCHR(entry.mode) && entry.device == makedev(0, 0);
     if ((S_ISCHR(entry.mode) || S_ISBLK(entry.mode)) && !is_whiteout) {
       std::fprintf(stderr, "warning: skipping the device %s\n", entry.path.c_str());
@@ -130,14 +132,30 @@ Result<SavedCluster> stage_file(const std::string& path, const Staging& staging,
   return SavedCluster::read(saved);
 }
 
+// A cluster whose directory is in place, and which no other command can change before it starts.
+struct InstalledCluster {
+  std::optional<ClusterLock> lock;
+  PodNames pods;  // to wait for, without the lock
+};
+
+// Requires the lock of the directory that is replaced.
+Result<InstalledCluster> install_cluster(const Staging& staging, const cli::LocalCluster& cluster,
+                                         PodNames pods) {
+  SKIFF_TRY(ClusterLock lock,
+            ClusterLock::acquire(cli::LocalCluster::at(staging.file(kStagedCluster))));
+  SKIFF_CHECK(staging.install(kStagedCluster, real_directory(cluster)));
+  lock.moved_to(cluster.directory());
+  return InstalledCluster{std::move(lock), std::move(pods)};
+}
+
 // Both return the exit code.
 int start_cluster(const char* command, const cli::LocalCluster& cluster,
-                  const std::string& kubeconfig) {
+                  const std::string& kubeconfig, const ClusterLock& lock) {
   UpArguments requested;
   requested.name = cluster.name();
   requested.create = false;
   requested.kubeconfig = kubeconfig.empty() ? "" : cli::normal_path(kubeconfig);
-  return bring_up(command, requested);
+  return bring_up(command, requested, &lock);
 }
 
 int await_pods(const char* command, const cli::LocalCluster& cluster, const PodNames& pods,
@@ -152,7 +170,7 @@ Result<int> save_cluster(const SaveArguments& a) {
   const RealClock clock;
   const TimePoint start = clock.now();
   SKIFF_TRY(const cli::LocalCluster cluster, existing_cluster(a.names[0]));
-  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
   const bool replaces = has_save(cluster);
   SKIFF_TRY(const Staging staging, Staging::create(cluster));
   SKIFF_TRY(const SavedCluster saved,
@@ -193,8 +211,9 @@ Result<void> remove_outdated_context(const cli::AddedContext& added, std::int64_
 }
 
 // Replaces the cluster's directory, which is stopped only once the large files are copied.
-Result<PodNames> replace_with_save(const cli::LocalCluster& cluster, const Staging& staging) {
-  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(cluster));
+Result<InstalledCluster> replace_with_save(const cli::LocalCluster& cluster,
+                                           const Staging& staging) {
+  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
   SKIFF_TRY(const cli::LocalClusterSettings current, cluster.settings());
   SKIFF_TRY(SavedCluster saved, SavedCluster::read(cluster.file(kSaveDirectory)));
   SKIFF_CHECK(check_nothing_is_mounted(cluster));
@@ -203,27 +222,28 @@ Result<PodNames> replace_with_save(const cli::LocalCluster& cluster, const Stagi
   SKIFF_CHECK(saved.share_into(staging.file(kStagedSave)));
   SKIFF_CHECK(cli::LocalCluster::at(staged).save(settings_after_reset(current, saved.settings)));
   SKIFF_CHECK(stop_supervisor(cluster, SIGINT));  // its data is discarded
-  const auto replace = [&]() -> Result<PodNames> {
+  const auto replace = [&]() -> Result<InstalledCluster> {
     SKIFF_TRY(const CarriedOver old, carry_over(cluster, staged));
     const store::Revision revision =
         old.revision.value_or(saved.state.revision + backup::kRevisionBump);
     SKIFF_TRY(PodNames pods, saved.restore_database(staged, cluster, revision));
-    SKIFF_CHECK(staging.install(kStagedCluster, real_directory(cluster)));
-    if (old.has_keys) return pods;
+    SKIFF_TRY(InstalledCluster installed, install_cluster(staging, cluster, std::move(pods)));
+    if (old.has_keys) return installed;
     for (const cli::AddedContext& added : current.contexts) {
       const Result<void> removed = remove_outdated_context(added, current.port);
       if (!removed) std::fprintf(stderr, "warning: %s\n", removed.error().message.c_str());
     }
-    return pods;
+    return installed;
   };
-  Result<PodNames> pods = replace();
-  if (!pods) {
-    return Error{pods.error().code, pods.error().message + "; the cluster is stopped, and skiff " +
-                                        "start " + cluster.name() + " starts it with its data"};
+  Result<InstalledCluster> replaced = replace();
+  if (!replaced) {
+    return Error{replaced.error().code, replaced.error().message +
+                                            "; the cluster is stopped, and skiff " + "start " +
+                                            cluster.name() + " starts it with its data"};
   }
   std::printf("Discarded all changes to \"%s\" since %s.\n", cluster.name().c_str(),
               format_time(saved.time).c_str());
-  return pods;
+  return replaced;
 }
 
 Result<int> reset_cluster(const SaveArguments& a) {
@@ -238,11 +258,13 @@ Result<int> reset_cluster(const SaveArguments& a) {
                                       "\" since it was saved, including those in its volumes"));
   }
   SKIFF_TRY(const Staging staging, Staging::create(cluster));  // the old files go last
-  SKIFF_TRY(const PodNames pods, replace_with_save(cluster, staging));
+  SKIFF_TRY(InstalledCluster installed, replace_with_save(cluster, staging));
   SKIFF_TRY(const cli::LocalClusterSettings settings, cluster.settings());
   const int code = start_cluster(
-      "reset", cluster, settings.contexts.empty() ? "" : settings.contexts.back().kubeconfig);
-  return code != 0 ? code : await_pods("reset", cluster, pods, a);
+      "reset", cluster, settings.contexts.empty() ? "" : settings.contexts.back().kubeconfig,
+      *installed.lock);
+  installed.lock.reset();
+  return code != 0 ? code : await_pods("reset", cluster, installed.pods, a);
 }
 
 Result<void> check_is_new(const cli::LocalCluster& cluster) {
@@ -277,17 +299,27 @@ Result<void> adapt_to_clone(SavedCluster& saved, const cli::LocalCluster& target
   }
   report_omitted(copy);
   if (from_file && !a.allow_host_paths) {
-    std::printf("Its nodes do not share the host's files; --allow-host-paths changes that.\n");
+    // The nodes enforce this, also for the pods that are created later.
+    saved.settings.server_flags.emplace_back("--node-pod-security=baseline");
+    SKIFF_TRY(saved.settings.server_flags, merge_server_flags(saved.settings.server_flags, {}));
+    if (const std::vector<std::string> pods = privileged_pods(saved.state); !pods.empty()) {
+      return Error{Code::forbidden,
+                   "these pods exceed the baseline Pod Security level, and could reach the host: " +
+                       join(pods, ", ") + "; pass --allow-host-paths if you trust the file"};
+    }
+    std::printf(
+        "Its nodes do not share the host's files, get new root file systems, and run only baseline "
+        "pods; --allow-host-paths changes that.\n");
   }
   return saved.write();
 }
 
-Result<PodNames> create_clone(const std::optional<cli::LocalCluster>& source,
-                              const cli::LocalCluster& target, const SaveArguments& a) {
+Result<InstalledCluster> create_clone(const std::optional<cli::LocalCluster>& source,
+                                      const cli::LocalCluster& target, const SaveArguments& a) {
   SKIFF_CHECK(check_is_new(target));
   SKIFF_TRY(const Staging staging, Staging::create(target));
   Result<SavedCluster> saved = source ? stage_copy_of(*source, staging, a)
-                                      : stage_file(a.names[0], staging, real_directory(target));
+                                      : stage_file(a.names[0], staging, real_directory(target), a);
   if (!saved) return annotate(saved.error(), a.names[0]);
   SKIFF_CHECK(adapt_to_clone(*saved, target, !source, a));
   const std::string staged = staging.file(kStagedCluster);
@@ -296,8 +328,7 @@ Result<PodNames> create_clone(const std::optional<cli::LocalCluster>& source,
   SKIFF_CHECK(cli::LocalCluster::at(staged).save(saved->settings));
   SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(target));
   SKIFF_CHECK(check_is_new(target));
-  SKIFF_CHECK(staging.install(kStagedCluster, real_directory(target)));
-  return pods;
+  return install_cluster(staging, target, std::move(pods));
 }
 
 Result<int> clone_cluster(const SaveArguments& a) {
@@ -308,11 +339,13 @@ Result<int> clone_cluster(const SaveArguments& a) {
     return bad_request("--current needs a cluster, not a file");
   }
   SKIFF_TRY(const cli::LocalCluster target, cli::LocalCluster::named(a.names[1]));
-  SKIFF_TRY(const PodNames pods, create_clone(source, target, a));
-  const int code = start_cluster("clone", target, a.kubeconfig);
-  if (code == 0) return await_pods("clone", target, pods, a);
+  SKIFF_TRY(InstalledCluster installed, create_clone(source, target, a));
+  const int code = start_cluster("clone", target, a.kubeconfig, *installed.lock);
+  if (code == 0) {
+    installed.lock.reset();
+    return await_pods("clone", target, installed.pods, a);
+  }
   // Like a new cluster of `skiff up`, one that fails to start is not kept.
-  SKIFF_TRY(const ClusterLock lock, ClusterLock::acquire(target));
   SKIFF_CHECK(stop_supervisor(target, SIGINT));
   SKIFF_CHECK(remove_cluster(target));
   return code;
@@ -324,6 +357,7 @@ Result<int> export_cluster(const SaveArguments& a) {
   if (struct stat status{}; ::stat(path.c_str(), &status) == 0 && !S_ISREG(status.st_mode)) {
     return bad_request(path + " is not a regular file");
   }
+  SKIFF_TRY(const cli::LockFile lock, cli::LockFile::acquire(path));
   files::AtomicFile file(path);
   SKIFF_CHECK(file.open());
   SKIFF_TRY(const Staging staging, Staging::create(cluster));
@@ -376,7 +410,8 @@ int clone_main(std::vector<std::string> args) {
   cli::Flags flags;
   add_current_flag(flags, a);
   flags.add("allow-host-paths", &a.allow_host_paths, "",
-            "let the copy's pods use folders of the host, which are not copied");
+            "let the copy's pods use folders of the host, which are not copied, and let those of a "
+            "file be privileged");
   flags.add("kubeconfig", &a.kubeconfig, "FILE",
             "kubeconfig file to add the context to (default: $KUBECONFIG, then ~/.kube/config)");
   add_wait_flag(flags, a);

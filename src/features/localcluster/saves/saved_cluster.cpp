@@ -5,6 +5,7 @@
 
 #include <cstdio>
 
+#include "host_ports.hpp"
 #include "saves/cluster_root.hpp"
 #include "saves/freeze.hpp"
 #include "saves/layout.hpp"
@@ -185,10 +186,11 @@ Result<CarriedOver> carry_over(const cli::LocalCluster& cluster, const std::stri
     SKIFF_CHECK(
         run_as_cluster_root([&] { return sys::copy_tree(server_dir, staged + "/node-1", kept); }));
   }
-  const auto proxy = [](const sys::TreeEntry& entry) {
-    return entry.path == "proxy.env" ? sys::Transfer::share : sys::Transfer::skip;
+  const auto of_host = [](const sys::TreeEntry& entry) {
+    return entry.path == "proxy.env" || entry.path == kPortRecordsFile ? sys::Transfer::share
+                                                                       : sys::Transfer::skip;
   };
-  SKIFF_CHECK(sys::copy_tree(cluster.directory(), staged, proxy));
+  SKIFF_CHECK(sys::copy_tree(cluster.directory(), staged, of_host));
   if (!keeps_keys) return CarriedOver();
   const auto old = with_database<backup::ClusterState>(server_dir, {}, backup::read_database);
   return CarriedOver{true, old ? std::optional(old->revision) : std::nullopt};

@@ -48,7 +48,7 @@ struct CarriedOver {
   std::optional<store::Revision> revision;  // the last of the database, unless that is damaged
 };
 
-// Gives `staged` the keys, backups, audit logs and proxy settings of the stopped `cluster`.
+// Gives `staged` the keys, backups, audit logs, ports and proxy settings of the stopped `cluster`.
 Result<CarriedOver> carry_over(const cli::LocalCluster& cluster, const std::string& staged);
 
 }  // namespace skiff::localcluster

@@ -10,6 +10,7 @@
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/condition_updates.hpp"
 #include "skiff/api/helpers/conditions.hpp"
+#include "skiff/api/pod_security.hpp"
 #include "skiff/wellknown/simulated_node.hpp"
 
 namespace skiff::localcluster {
@@ -149,6 +150,18 @@ std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
   backup::edit_objects<PersistentVolume>(state, [&](const api::Document<PersistentVolume>& volume) {
     add(volume->spec().host_path().path(), "PersistentVolume " + volume->name());
     add(volume->spec().local().path(), "PersistentVolume " + volume->name());
+  });
+  return out;
+}
+
+std::vector<std::string> privileged_pods(backup::ClusterState& state) {
+  namespace security = api::pod_security;
+  std::vector<std::string> out;
+  backup::edit_objects<corev1::Pod>(state, [&](const api::Document<corev1::Pod>& pod) {
+    if (pod->status().phase() == "Succeeded" || pod->status().phase() == "Failed") return;
+    const auto found =
+        security::violations({.level = security::Level::baseline}, pod->metadata(), pod->spec());
+    if (!found.empty()) out.push_back(pod->key().to_string());
   });
   return out;
 }

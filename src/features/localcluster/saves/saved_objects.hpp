@@ -28,4 +28,7 @@ std::vector<std::string> host_folders_in_use(backup::ClusterState& state,
                                              const cli::LocalClusterSettings& settings,
                                              const std::string& directory);
 
+// The unfinished pods that the baseline Pod Security level forbids, as "NAMESPACE/NAME".
+std::vector<std::string> privileged_pods(backup::ClusterState& state);
+
 }  // namespace skiff::localcluster

@@ -1,0 +1,144 @@
+#include "host_ports.hpp"
+
+#include <fmt/format.h>
+#include <sys/socket.h>
+
+#include <boost/asio/ip/tcp.hpp>
+#include <filesystem>
+
+#include "skiff/base/files.hpp"
+#include "skiff/base/text.hpp"
+
+namespace skiff::localcluster {
+namespace {
+
+// Returns 0 or an errno.
+int bind_host_socket(const boost::asio::ip::address& address, ClusterPort port, UniqueFd& out) {
+  const boost::asio::ip::tcp::endpoint at(address, port.number);
+  const int type = port.udp ? SOCK_DGRAM : SOCK_STREAM;
+  UniqueFd fd(::socket(at.protocol().family(), type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+  const int reuse = port.udp ? 0 : 1;  // so that lingering connections do not block the port
+  if (!fd || ::setsockopt(fd.get(), SOL_SOCKET, SO_REUSEADDR, &reuse, sizeof reuse) != 0 ||
+      ::bind(fd.get(), at.data(), static_cast<socklen_t>(at.size())) != 0 ||
+      (!port.udp && ::listen(fd.get(), SOMAXCONN) != 0)) {
+    return errno;
+  }
+  out = std::move(fd);
+  return 0;
+}
+
+Error listen_error(int number, const std::string& address, ClusterPort port) {
+  const std::string what = fmt::format("failed to listen on {}:{}", address, port.number);
+  if (number == EADDRINUSE) return {Code::conflict, what + ": the port is in use"};
+  if (number == EACCES) return {Code::forbidden, what + ": only root can use this port"};
+  return errno_error(number, what);
+}
+
+std::map<std::string, ClusterPort> read_port_records(const cli::LocalCluster& cluster) {
+  std::map<std::string, ClusterPort> out;
+  const Result<std::string> text = files::read(cluster.file(kPortRecordsFile));
+  if (!text) return out;
+  for (const std::string_view line : split_nonempty(*text, "\n")) {
+    const std::size_t space = line.rfind(' ');
+    const auto number = parse_integer<std::uint16_t>(line.substr(space + 1));
+    if (number) out.emplace(line.substr(0, space), ClusterPort{*number, line.starts_with("udp")});
+  }
+  return out;
+}
+
+}  // namespace
+
+Result<HostSockets> open_host_port(const std::string& address, ClusterPort port) {
+  HostSockets out;
+  out.port = port.number;
+  boost::system::error_code ec;
+  const auto ipv4 = boost::asio::ip::make_address_v4(address, ec);
+  if (const int error = ec ? EINVAL : bind_host_socket(ipv4, port, out.ipv4); error != 0) {
+    return listen_error(error, address, port);
+  }
+  // Many programs resolve localhost to ::1, where they must not find another program.
+  if ((address == "127.0.0.1" || address == "0.0.0.0") &&
+      bind_host_socket(boost::asio::ip::address_v6::loopback(), port, out.ipv6) == EADDRINUSE) {
+    return listen_error(EADDRINUSE, "[::1]", port);
+  }
+  return out;
+}
+
+std::vector<std::uint16_t> unavailable_ports(const cli::LocalCluster& cluster,
+                                             const std::string& address) {
+  std::vector<std::uint16_t> out;
+  for (const auto& [key, port] : read_port_records(cluster)) {
+    if (!open_host_port(address, port)) out.push_back(port.number);
+  }
+  return out;
+}
+
+HostPorts::HostPorts(cli::LocalCluster cluster, std::vector<std::string> directories)
+    : cluster_(std::move(cluster)),
+      directories_(std::move(directories)),
+      records_(read_port_records(cluster_)) {}
+
+std::set<ClusterPort> HostPorts::read_reserved() const {
+  std::set<ClusterPort> out;
+  std::error_code ec;
+  for (const std::string& directory : directories_) {
+    for (const auto& entry : std::filesystem::directory_iterator(directory, ec)) {
+      const cli::LocalCluster cluster = cli::LocalCluster::at(entry.path());
+      const auto settings = cluster.settings();
+      if (!settings) continue;
+      for (const auto& [key, port] : read_port_records(cluster)) out.insert(port);
+      for (const std::string& text : settings->publish) {
+        if (const auto port = cli::PublishedPort::parse(text)) out.insert({port->host, port->udp});
+      }
+      if (std::filesystem::equivalent(entry.path(), cluster_.directory(), ec)) continue;
+      for (const std::int64_t port : {settings->port, settings->registry_port}) {
+        out.insert({static_cast<std::uint16_t>(port), false});
+      }
+    }
+  }
+  return out;
+}
+
+Result<void> HostPorts::open_free(ClusterPort wanted,
+                                  const std::function<Result<void>(std::uint16_t)>& listen) {
+  constexpr int kTries = 1000;
+  constexpr int kFirstUnprivileged = 1024;
+  constexpr int kOffset = 9000;  // not 8000: development servers commonly use 8080
+  if (!reserved_) reserved_ = read_reserved();
+  Result<void> result = unavailable("failed to find a free port");
+  for (int i = 0, n = wanted.number; !result && i < kTries && n <= UINT16_MAX; ++i) {
+    const ClusterPort port{static_cast<std::uint16_t>(n), wanted.udp};
+    if (!reserved_->contains(port)) result = listen(port.number);
+    n += n < kFirstUnprivileged ? kOffset : 1;
+  }
+  return result;
+}
+
+Result<HostSockets> HostPorts::open(const std::string& address, ClusterPort wanted,
+                                    const std::string& purpose) {
+  HostSockets out;
+  const auto listen = [&](std::uint16_t number) -> Result<void> {
+    const ClusterPort port{number, wanted.udp};
+    SKIFF_TRY(out, open_host_port(address, port));
+    return {};
+  };
+  const std::string key = (wanted.udp ? "udp " : "tcp ") + purpose;
+  const auto recorded = records_.find(key);
+  if (recorded != records_.end() && listen(recorded->second.number)) return out;
+  SKIFF_CHECK(open_free(wanted, listen));
+  records_[key] = {out.port, wanted.udp};
+  changed_ = true;
+  return out;
+}
+
+Result<void> HostPorts::commit() {
+  reserved_.reset();
+  if (!changed_) return {};
+  std::string text;
+  for (const auto& [key, port] : records_) text += fmt::format("{} {}\n", key, port.number);
+  SKIFF_CHECK(files::write_private(cluster_.file(kPortRecordsFile), text));
+  changed_ = false;
+  return {};
+}
+
+}  // namespace skiff::localcluster
