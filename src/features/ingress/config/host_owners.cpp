@@ -72,21 +72,6 @@ void HostOwners::refuse(const std::string& host) {
   hosts.try_emplace(host, owner != nullptr ? *owner : HostOwner()).first->second.refused = true;
 }
 
-Value to_value(const HostOwner& owner) {
-  return Value::object({{"ns", owner.holder.ns},
-                        {"gatewayNs", owner.holder.gateway_ns},
-                        {"multiLabel", owner.multi_label},
-                        {"shared", owner.shared},
-                        {"refused", owner.refused}});
-}
-
-HostOwner host_owner_from(const Value& value) {
-  return {{value["ns"].as_string(), value["gatewayNs"].as_string()},
-          value["multiLabel"].as_bool(),
-          value["shared"].as_bool(),
-          value["refused"].as_bool()};
-}
-
 std::set<std::string> claimed_hosts(networkingv1::Ingress ingress) {
   const bool has_aliases =
       ingress.annotations()[std::string(nginx::kPrefix) + "from-to-www-redirect"] == "true";

@@ -1,5 +1,5 @@
 // Serializes routes for transfer to the proxy process.
-#include "config/route.hpp"
+#include "config/host_owners.hpp"
 
 #include "skiff/base/text.hpp"
 
@@ -225,6 +225,21 @@ GatewayListener listener_from(const Value& value) {
           static_cast<GatewayListener::ClientCertificates>(value["clientCertificates"].as_int()),
           value["clientCA"].as_string(),
           {value["ns"].as_string(), value["gatewayNs"].as_string()}};
+}
+
+Value to_value(const HostOwner& owner) {
+  return Value::object({{"ns", owner.holder.ns},
+                        {"gatewayNs", owner.holder.gateway_ns},
+                        {"multiLabel", owner.multi_label},
+                        {"shared", owner.shared},
+                        {"refused", owner.refused}});
+}
+
+HostOwner host_owner_from(const Value& value) {
+  return {{value["ns"].as_string(), value["gatewayNs"].as_string()},
+          value["multiLabel"].as_bool(),
+          value["shared"].as_bool(),
+          value["refused"].as_bool()};
 }
 
 Value to_value(const TlsSettings& settings) {
