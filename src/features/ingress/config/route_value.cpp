@@ -1,5 +1,5 @@
 // Serializes routes for transfer to the proxy process.
-#include "config/route.hpp"
+#include "config/host_owners.hpp"
 
 #include "skiff/base/text.hpp"
 
@@ -123,6 +123,7 @@ constexpr std::pair<const char*, std::string Credentials::*> kCredentialFields[]
 
 Value to_value(const Route& route) {
   Value out = Value::object({{"name", route.name},
+                             {"created", route.created},
                              {"ports", list_of(route.ports)},
                              {"host", route.host},
                              {"multiLabelWildcard", route.multi_label_wildcard},
@@ -169,6 +170,7 @@ Value to_value(const Route& route) {
 Route route_from(const Value& value) {
   Route route;
   route.name = value["name"].as_string();
+  route.created = value["created"].as_string();
   route.ports = ports_from(value["ports"]);
   route.host = value["host"].as_string();
   route.multi_label_wildcard = value["multiLabelWildcard"].as_bool();
@@ -211,14 +213,33 @@ Value to_value(const GatewayListener& listener) {
                         {"host", listener.host},
                         {"mode", static_cast<int>(listener.mode)},
                         {"clientCertificates", static_cast<int>(listener.client_certificates)},
-                        {"clientCA", listener.client_ca}});
+                        {"clientCA", listener.client_ca},
+                        {"ns", listener.claimant.ns},
+                        {"gatewayNs", listener.claimant.gateway_ns}});
 }
 
 GatewayListener listener_from(const Value& value) {
-  return {static_cast<std::uint16_t>(value["port"].as_int()), value["host"].as_string(),
+  return {static_cast<std::uint16_t>(value["port"].as_int()),
+          value["host"].as_string(),
           static_cast<GatewayListener::Mode>(value["mode"].as_int()),
           static_cast<GatewayListener::ClientCertificates>(value["clientCertificates"].as_int()),
-          value["clientCA"].as_string()};
+          value["clientCA"].as_string(),
+          {value["ns"].as_string(), value["gatewayNs"].as_string()}};
+}
+
+Value to_value(const HostOwner& owner) {
+  return Value::object({{"ns", owner.holder.ns},
+                        {"gatewayNs", owner.holder.gateway_ns},
+                        {"multiLabel", owner.multi_label},
+                        {"shared", owner.shared},
+                        {"refused", owner.refused}});
+}
+
+HostOwner host_owner_from(const Value& value) {
+  return {{value["ns"].as_string(), value["gatewayNs"].as_string()},
+          value["multiLabel"].as_bool(),
+          value["shared"].as_bool(),
+          value["refused"].as_bool()};
 }
 
 Value to_value(const TlsSettings& settings) {
