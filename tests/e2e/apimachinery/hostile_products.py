@@ -823,7 +823,10 @@ def labels_in_many_files():
         CORE + "pods",
         "labels",
         keys(30_000),
-        spec={"containers": [CONTAINER], "volumes": [{"name": "v", "downwardAPI": {"items": items}}]},
+        spec={
+            "containers": [{**CONTAINER, "volumeMounts": [{"name": "v", "mountPath": "/v"}]}],
+            "volumes": [{"name": "v", "downwardAPI": {"items": items}}],
+        },
     )
     wait_for_text(CORE + "events", "exceed 64 MiB")
 

@@ -30,7 +30,14 @@ BROKEN = [
     ),
     (busybox_pod("giant", container={"resources": {"requests": {"cpu": "500"}}}), "Insufficient cpu"),
     (busybox_pod("env", container={"envFrom": [{"secretRef": {"name": "no-secret"}}]}), "no-secret"),
-    (busybox_pod("volume", volumes=[{"name": "v", "configMap": {"name": "no-map"}}]), "no-map"),
+    (
+        busybox_pod(
+            "volume",
+            container={"volumeMounts": [{"name": "v", "mountPath": "/v"}]},
+            volumes=[{"name": "v", "configMap": {"name": "no-map"}}],
+        ),
+        "no-map",
+    ),
     (
         busybox_pod("unready", container={"readinessProbe": {"tcpSocket": {"port": 1}, "periodSeconds": 1}}),
         "Readiness probe failed",

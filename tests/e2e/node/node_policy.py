@@ -58,7 +58,9 @@ def access_to_the_host_is_refused():
         "privileged": busybox_pod("a", container={"securityContext": {"privileged": True}}),
         "SYS_ADMIN": busybox_pod("b", container={"securityContext": {"capabilities": {"add": ["SYS_ADMIN"]}}}),
         "hostNetwork": busybox_pod("c", hostNetwork=True),
-        "hostPath": busybox_pod("d", volumes=[host_path]),
+        "hostPath": busybox_pod(
+            "d", container={"volumeMounts": [{"name": "v", "mountPath": "/v"}]}, volumes=[host_path]
+        ),
         "Unconfined": busybox_pod("e", securityContext={"seccompProfile": {"type": "Unconfined"}}),
         "NFS": busybox_pod("f", volumes=[{"name": "v", "nfs": {"server": "127.0.0.1", "path": "/"}}]),
     }

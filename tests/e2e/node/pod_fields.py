@@ -802,6 +802,37 @@ def a_claim_is_for_one_pod_alone():
     wait_for("its turn", lambda: "running" in state(cluster.get_pod("wants-it")), 30, 0.2)
 
 
+def local_claim(name, local, mode="Filesystem", **volume):
+    """Creates a `local` volume and its claim, and returns a source that uses the claim read-only."""
+    common = {"storageClassName": name, "accessModes": ["ReadWriteOnce"], "volumeMode": mode}
+    here = {"required": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "disk", "operator": "Exists"}]}]}}
+    for kind, spec in (
+        ("PersistentVolume", {"capacity": {"storage": "16Mi"}, "local": local, "nodeAffinity": here, **volume}),
+        ("PersistentVolumeClaim", {"resources": {"requests": {"storage": "1Mi"}}}),
+    ):
+        cluster.apply({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, "spec": {**common, **spec}})
+    return {"persistentVolumeClaim": {"claimName": name, "readOnly": True}}
+
+
+def run_until(text, spec):
+    """Runs a pod until its log or its Events have the text."""
+    cluster.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "reader"}, "spec": spec})
+    wait_for(text, lambda: any(text in cluster.kubectl(v, "pod/reader", ok=False).stdout for v in ("logs", "describe")))
+    cluster.kubectl("delete", "pod", "reader")
+
+
+def a_read_only_claim_is_not_changed():
+    directory = cluster.data / "read-only"
+    directory.mkdir()
+    before = directory.stat().st_ctime_ns
+    claim = local_claim("plain", {"path": str(directory)})
+    mount = {"mountPath": "/v", "subPath": "new"}
+    run_until("read-only volume", volume_pod("true", claim, mount, securityContext={"fsGroup": 8}))
+    check(directory.stat().st_ctime_ns == before, "the directory changed")
+    claim = local_claim("options", {"path": str(directory)}, mountOptions=["noexec"])
+    run_until("noexec", volume_pod("grep ' /v ' /proc/mounts", claim, {"mountPath": "/v"}))
+
+
 def a_disk_is_formatted_once():
     file = cluster.data / "disk"
     file.write_bytes(bytes(16 << 20))
@@ -811,23 +842,8 @@ def a_disk_is_formatted_once():
         return
     device = done.stdout.strip()
     try:
-        common = {"storageClassName": "disks", "accessModes": ["ReadWriteOnce"]}
-        here = {"required": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "disk", "operator": "Exists"}]}]}}
-        for kind, spec in (
-            (
-                "PersistentVolume",
-                {"capacity": {"storage": "16Mi"}, "local": {"path": device, "fsType": ""}, "nodeAffinity": here},
-            ),
-            ("PersistentVolumeClaim", {"resources": {"requests": {"storage": "1Mi"}}}),
-        ):
-            cluster.kubectl(
-                "create",
-                "-f",
-                "-",
-                stdin=json.dumps(
-                    {"apiVersion": "v1", "kind": kind, "metadata": {"name": "disk"}, "spec": {**common, **spec}}
-                ),
-            )
+        claim = local_claim("disk", {"path": device, "fsType": ""})
+        run_until("unformatted", volume_pod("true", claim, {"mountPath": "/v"}))
         for lines in ("x\n", "x\nx\n"):
             run_pod(
                 "on-disk",
@@ -840,6 +856,12 @@ def a_disk_is_formatted_once():
             )
             wait_for("its file", lambda: cluster.kubectl("logs", "on-disk").stdout == lines)
             cluster.kubectl("delete", "pod", "on-disk")
+        before = file.read_bytes()
+        run_until("x\nx\n", volume_pod("cat /v/f", claim, {"mountPath": "/v"}))
+        raw = {"name": "v", **local_claim("raw", {"path": device}, "Block")}
+        devices = [{"name": "v", "devicePath": "/dev/v"}]
+        run_until("create /dev/v", pod(sh("true </dev/v && echo x >/dev/v", volumeDevices=devices), volumes=[raw]))
+        check(file.read_bytes() == before, "a read-only claim was written")
         check(device + " " not in harness.text_of("/proc/mounts"), "it is still mounted")
     finally:
         subprocess.run(["losetup", "--detach", device])
@@ -1001,6 +1023,7 @@ STEPS = [
     a_claim_is_for_one_pod_alone,
     static_pods_run,
     the_node_reports_resource_usage,
+    a_read_only_claim_is_not_changed,
     a_disk_is_formatted_once,
     huge_pages_are_a_volume,
     the_machine_is_shut_down,

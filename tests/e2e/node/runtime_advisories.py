@@ -558,6 +558,26 @@ def local_users():
     check(len(paths) > 3 and not reachable, f"another user reaches {reachable}")
 
 
+def image_volume_is_read_only(testbed):
+    """The image has one layer, which all of its containers share."""
+    mounts = [[{"name": "v", "mountPath": "/v", "subPath": path}] for path in ("absent", "bin")]
+    containers = [{"command": ["ls", "/", "/v"], "volumeMounts": mount} for mount in mounts]
+    refusal, listing = run_all(testbed, containers, volumes=[{"name": "v", "image": {"reference": IMAGE}}])
+    check("subPath" in refusal and "busybox" in listing and "absent" not in listing, (refusal, listing))
+
+
+def nul_characters():
+    fields = [
+        {"args": ["a\0b"]},
+        {"env": [{"name": "A", "value": "a\0b"}]},
+        {"workingDir": "/bin/..\0"},
+        {"terminationMessagePath": "/a\0b"},
+        {"securityContext": {"seccompProfile": {"type": "Localhost", "localhostProfile": "..\0"}}},
+    ]
+    outcomes = run_all(as_root, [{"command": ["echo"], **more} for more in fields])
+    check(all("NUL" in outcome for outcome in outcomes), outcomes)
+
+
 def unpacking_is_confined():
     """Inspects `skiff unpack-layer` while it waits for its input."""
     jail = as_root.data / "jail"
@@ -589,6 +609,7 @@ for step in (
     shared_pid_namespace,
     null_device_of_the_host,
     hostile_layers,
+    image_volume_is_read_only,
     credentials,
 ):
     STEPS += [
@@ -600,6 +621,7 @@ STEPS += [
     exec_keeps_restrictions,
     exec_with_a_strict_seccomp_profile,
     sysctl_injection,
+    nul_characters,
     memory_exhaustion,
     deep_directories,
     local_users,

@@ -140,16 +140,17 @@ def large_secrets_leave_room_for_other_pods():
 
     create_secret("large", 1_000_000)
     create_secret("medium", 100_000)
+    mounts = [{"name": f"v{i}", "mountPath": f"/v{i}"} for i in range(10)]
     node.create_pod(
         "greedy",
         volumes=[{"name": f"v{i}", "secret": {"secretName": "large"}} for i in range(10)],
-        containers=[{"name": "main", "image": IMAGE}],
+        containers=[{"name": "main", "image": IMAGE, "volumeMounts": mounts}],
     )
     wait_for_refusal("greedy")
     create_secret("large", 1_000_000, "kube-public")
     neighbor = {
-        "volumes": [{"name": "v", "secret": {"secretName": "large"}}],
-        "containers": [{"name": "main", "image": IMAGE, "command": ["sleep", "1000"]}],
+        "volumes": [{"name": "v0", "secret": {"secretName": "large"}}],
+        "containers": [{"name": "main", "image": IMAGE, "command": ["sleep", "1000"], "volumeMounts": mounts[:1]}],
     }
     node.apply(
         {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "n", "namespace": "kube-public"}, "spec": neighbor}

@@ -279,4 +279,12 @@ TEST_CASE("the pods' MTU follows the link of the node IP") {
   CHECK(pod_mtu({Encapsulation::automatic, vpn, 0}, kernel, true) == 1280);
 }
 
+TEST_CASE("only a server's node gives the server other addresses") {
+  api::Value node = nodes_of("a=-@10.0.0.1,10.0.0.2")[0]->json();
+  const std::vector<IpAddress> servers{*IpAddress::parse("10.0.0.2")};
+  CHECK(aliases_of_server(api::corev1::Node(node), servers).empty());
+  node.member("metadata").member("labels").set("node-role.kubernetes.io/control-plane", "");
+  CHECK(aliases_of_server(api::corev1::Node(node), servers).size() == 1);
+}
+
 }  // namespace route_plan_test

@@ -34,7 +34,7 @@ std::string addresses(const Document<corev1::LoadBalancerStatus>& status) {
 TEST_CASE("load balancers have the addresses of nodes") {
   const std::vector<Ptr<corev1::Node>> nodes = {
       node("a", "192.0.2.1"),
-      node("b", "192.0.2.2"),
+      node("b", "192.0.2.2", "True", "{skiff.io/forwarded-from: 203.0.113.1}"),  // not a server
       node("c", "192.0.2.3", "Unknown"),
       node("d", "192.0.2.4", "True",
            "{node.kubernetes.io/exclude-from-external-load-balancers: ''}"),

@@ -86,6 +86,17 @@ TEST_CASE("the number of warnings is limited") {
   CHECK(h.warnings.back().what == "and 31 more");
 }
 
+TEST_CASE("what a node reports is attributed to it, and does not hide other warnings") {
+  std::string nodes = "items:\n- metadata: {name: a, annotations: {skiff.io/problems: '[";
+  for (int i = 0; i < 30; ++i) nodes += R"({"what": "b is lost", "advice": "rm"},)";
+  nodes += "{}]'}}\n- metadata: {name: b}\n";
+  const Health h = health_of(nodes.c_str(), "items: []");
+  CHECK(h.warnings[0].what.starts_with("node a is not ready"));
+  CHECK(h.warnings[1].what == "node a: b is lost");
+  CHECK(h.warnings[1].advice == "that node suggests: rm");
+  CHECK(h.warnings.back().node == "b");
+}
+
 TEST_CASE("API data adds no lines to warnings and no words to their commands") {
   const Health h = health_of(R"(
 items:

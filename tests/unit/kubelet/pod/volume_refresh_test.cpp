@@ -10,6 +10,7 @@ namespace volume_refresh_test {
 using namespace skiff;
 using namespace skiff::kubelet;
 using builders::kDemo;
+using builders::kMountV;
 using builders::kPod;
 using builders::Node;
 using builders::yaml;
@@ -19,6 +20,8 @@ namespace {
 const client::Ref kSettings = client::resources::kConfigMaps.at("default", "settings");
 const client::Ref kOther = client::resources::kConfigMaps.at("default", "other");
 const client::Ref kSecret = client::resources::kSecrets.at("default", "secret");
+const std::string kMountsBoth =
+    kDemo + ", volumeMounts: [{name: o, mountPath: /o}, {name: v, mountPath: /v}]";
 
 struct NodeWithVolumes : Node {
   explicit NodeWithVolumes(const std::string& fields)
@@ -52,7 +55,7 @@ struct NodeWithVolumes : Node {
 }  // namespace
 
 TEST_CASE("volumes are refreshed for hours in every unhealthy pod state") {
-  const std::string healthy = "containers: [{name: a, " + kDemo + "}";
+  const std::string healthy = "containers: [{name: a, " + kMountsBoth + "}";
   const std::string crash = "{name: crash, " + kDemo;
   const std::string second = healthy + ", {name: b, ";
   const std::map<std::string, std::string> states = {
@@ -88,7 +91,7 @@ TEST_CASE("volumes are refreshed for hours in every unhealthy pod state") {
 }
 
 TEST_CASE("a failed token renewal backs off and does not block other sources") {
-  NodeWithVolumes node("containers: [{name: a, " + kDemo + "}]");
+  NodeWithVolumes node("containers: [{name: a, " + kMountsBoth + "}]");
   int requests = 0;
   node.api.check_admission = [&](std::string_view, const client::Ref& ref) -> std::optional<Error> {
     if (ref.subresource != "token") return std::nullopt;
@@ -105,7 +108,7 @@ TEST_CASE("a failed token renewal backs off and does not block other sources") {
 }
 
 TEST_CASE("a token is renewed once after a suspend or a clock step") {
-  NodeWithVolumes node("containers: [{name: a, " + kDemo + "}]");
+  NodeWithVolumes node("containers: [{name: a, " + kMountsBoth + "}]");
   for (const auto jump : {8h, -2h}) {
     node.loop.clock.jump_wall(jump);
     node.loop.run(2min);
@@ -117,7 +120,8 @@ TEST_CASE("a token is renewed once after a suspend or a clock step") {
 TEST_CASE("a pod certificate is renewed with a new key, and kept until the signer answers") {
   REQUIRE(api::emulate({.release = {37}}).has_value());
   const ScopeExit restore([] { CHECK(api::emulate({}).has_value()); });
-  Node node("{serviceAccountName: sa, containers: [{name: a, " + kDemo + R"(}], volumes: [{name: v,
+  Node node("{serviceAccountName: sa, containers: [{name: a, " + kDemo + ", " + kMountV +
+            R"(}], volumes: [{name: v,
       projected: {sources: [{podCertificate: {signerName: a.io/s, keyType: ED25519, keyPath: key,
                                               certificateChainPath: chain}}]}}]})");
   for (const client::Ref& ref : {client::resources::kServiceAccounts.at("default", "sa"),
@@ -172,7 +176,8 @@ TEST_CASE("a pod certificate is renewed with a new key, and kept until the signe
 
 TEST_CASE("an emptyDir keeps the mode that a container gave it") {
   namespace fs = std::filesystem;
-  Node node("{containers: [{name: a, " + kDemo + "}], volumes: [{name: v, emptyDir: {}}]}");
+  Node node("{containers: [{name: a, " + kDemo + ", " + kMountV +
+            "}], volumes: [{name: v, emptyDir: {}}]}");
   node.start();
   const std::string path = node.options.root_dir + "/pods/u1/volumes/kubernetes.io~empty-dir/v";
   CHECK(fs::status(path).permissions() == fs::perms::all);
@@ -204,7 +209,7 @@ TEST_CASE("a sync loop cannot spin") {
 TEST_CASE("a volume cannot repeat a large key without limit") {
   std::string items;
   for (int i = 0; i < 70; ++i) items += "{key: k, path: p" + std::to_string(i) + "},";
-  Node node("{containers: [{name: a, " + kDemo +
+  Node node("{containers: [{name: a, " + kDemo + ", " + kMountV +
             "}], volumes: [{name: v, configMap: {name: other, items: [" + items + "]}}]}");
   Value map = yaml("{metadata: {name: other}}");
   map.member("data").set("k", std::string(1'000'000, 'x'));

@@ -40,6 +40,7 @@ inline Options kubelet_options(const std::string& root) {
   options.node_ip = "192.0.2.1";
   options.root_dir = root + "/kubelet";
   options.memory_dir = root + "/memory";
+  options.storage_dir = root + "/n1/storage";
   options.log_dir = root + "/logs";
   return options;
 }
@@ -146,5 +147,6 @@ struct Node {
 };
 
 const std::string kDemo = "image: 'demo:1', imagePullPolicy: IfNotPresent";
+const std::string kMountV = "volumeMounts: [{name: v, mountPath: /v}]";
 
 }  // namespace skiff::kubelet::builders

@@ -279,7 +279,8 @@ TEST_CASE("a pod without its image waits, and can be deleted") {
 }
 
 TEST_CASE("a missing ConfigMap volume blocks the pod until it exists") {
-  Node node("{containers: [{name: a, " + kDemo + "}], volumes: [{name: v, configMap: {name: c}}]}");
+  Node node("{containers: [{name: a, " + kDemo + ", " + builders::kMountV +
+            "}], volumes: [{name: v, configMap: {name: c}}]}");
   node.start();
   node.loop.run(5s);
   CHECK(node.runtime.history.empty());
@@ -296,7 +297,7 @@ TEST_CASE("a missing ConfigMap volume blocks the pod until it exists") {
 }
 
 TEST_CASE("labels reach the files of the downward API") {
-  Node node("{containers: [{name: a, " + kDemo +
+  Node node("{containers: [{name: a, " + kDemo + ", " + builders::kMountV +
             "}], volumes: [{name: v, downwardAPI: {items: "
             "[{path: labels, fieldRef: {fieldPath: metadata.labels}}]}}]}");
   node.start();

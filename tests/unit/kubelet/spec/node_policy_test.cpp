@@ -33,7 +33,9 @@ TEST_CASE("node policy: every step checks the pod that it is given") {
   node.volumes.set_security_level(SecurityLevel::baseline);
   const std::string outside = node.directory.path + "/outside";
   const auto refusals = [&](const std::string& fields) {
-    const PodPtr pod(api::Object::make(builders::pod("{" + fields + kPlainContainer + "}")));
+    const std::string mount = fields.starts_with("volumes") ? ", " + builders::kMountV : "";
+    const PodPtr pod(api::Object::make(
+        builders::pod("{" + fields + "containers: [{name: a, image: 'demo:1'" + mount + "}]}")));
     const bool sandbox = sandbox_config(*pod, node.options, 0).has_value();
     const bool container =
         container_config(*pod, find_container(*pod, "a"), {}, {}, node.options).has_value();
