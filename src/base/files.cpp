@@ -9,6 +9,7 @@
 #include <filesystem>
 
 #include "skiff/base/atomic_file.hpp"
+#include "skiff/base/c_string.hpp"
 #include "skiff/base/unique_fd.hpp"
 
 namespace skiff::files {
@@ -39,7 +40,8 @@ Result<void> write_public(const std::string& path, std::string_view bytes) {
 }
 
 Result<std::string> read(const std::string& path, std::size_t max_bytes) {
-  const UniqueFd file{::open(path.c_str(), O_RDONLY | O_CLOEXEC)};
+  SKIFF_TRY(const CString name, CString::from(path, "the path"));
+  const UniqueFd file{::open(name.c_str(), O_RDONLY | O_CLOEXEC)};
   if (file.get() < 0) return errno_error(errno, "failed to open " + path);
   std::string out;
   char buffer[16 * 1024];

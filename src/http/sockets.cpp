@@ -11,6 +11,7 @@
 #include <cerrno>
 #include <cstring>
 
+#include "skiff/base/c_string.hpp"
 #include "skiff/http/error_reasons.hpp"
 
 namespace skiff::http {
@@ -163,6 +164,7 @@ Result<std::vector<Endpoint>> resolve(const std::string& host, std::uint16_t por
     const auto* first = static_cast<const std::uint8_t*>(bytes);
     return Endpoint{{first, first + size}, text_of(address).first + ":" + std::to_string(port)};
   };
+  SKIFF_TRY(const CString name, CString::from(host, "the host name"));
   std::vector<Endpoint> endpoints;
   SocketAddress numeric;
   socklen_t size = 0;
@@ -174,7 +176,7 @@ Result<std::vector<Endpoint>> resolve(const std::string& host, std::uint16_t por
   hints.ai_socktype = SOCK_STREAM;
   hints.ai_flags = AI_ADDRCONFIG;
   addrinfo* found = nullptr;
-  const int rc = ::getaddrinfo(host.c_str(), std::to_string(port).c_str(), &hints, &found);
+  const int rc = ::getaddrinfo(name.c_str(), std::to_string(port).c_str(), &hints, &found);
   // Some hosts leave these names (RFC 6761) to an NSS module, which a static binary cannot load.
   if (rc != 0 && (host == "localhost" || host.ends_with(".localhost"))) {
     return resolve("127.0.0.1", port);

@@ -13,6 +13,7 @@
 #include <utility>
 
 #include "skiff/base/atomic_file.hpp"
+#include "skiff/base/c_string.hpp"
 #include "skiff/base/unique_fd.hpp"
 
 namespace skiff::sys {
@@ -37,10 +38,13 @@ Result<UniqueFd> make_input_file(const std::string& text) {
   return file;
 }
 
-std::vector<char*> to_c_strings(std::vector<std::string>& strings) {
+Result<std::vector<char*>> to_c_strings(std::vector<std::string>& strings) {
   std::vector<char*> out;
   out.reserve(strings.size() + 1);
-  for (std::string& text : strings) out.push_back(text.data());
+  for (std::string& text : strings) {
+    SKIFF_CHECK(CString::from(text, "an argument or environment variable"));
+    out.push_back(text.data());
+  }
   out.push_back(nullptr);
   return out;
 }
@@ -58,6 +62,10 @@ std::vector<std::string> environment_with(const std::vector<std::string>& overri
 }
 
 Result<pid_t> spawn(const Program& program, int input, int output, int errors) {
+  std::vector<std::string> argv = program.argv;
+  std::vector<std::string> environment = environment_with(program.environment);
+  SKIFF_TRY(const std::vector<char*> arguments, to_c_strings(argv));
+  SKIFF_TRY(const std::vector<char*> variables, to_c_strings(environment));
   posix_spawn_file_actions_t files;
   ::posix_spawn_file_actions_init(&files);
   ::posix_spawn_file_actions_adddup2(&files, input, STDIN_FILENO);
@@ -73,11 +81,9 @@ Result<pid_t> spawn(const Program& program, int input, int output, int errors) {
   ::posix_spawnattr_setsigmask(&attributes, &signals);
   ::sigaddset(&signals, SIGPIPE);
   ::posix_spawnattr_setsigdefault(&attributes, &signals);
-  std::vector<std::string> argv = program.argv;
-  std::vector<std::string> environment = environment_with(program.environment);
   pid_t pid = -1;
-  const int error = ::posix_spawnp(&pid, argv[0].c_str(), &files, &attributes,
-                                   to_c_strings(argv).data(), to_c_strings(environment).data());
+  const int error = ::posix_spawnp(&pid, argv[0].c_str(), &files, &attributes, arguments.data(),
+                                   variables.data());
   ::posix_spawnattr_destroy(&attributes);
   ::posix_spawn_file_actions_destroy(&files);
   if (error == 0) return pid;

@@ -12,6 +12,7 @@
 #include <cstring>
 #include <string>
 #include <string_view>
+#include "skiff/base/c_string.hpp"
 
 namespace skiff::runtime {
 
@@ -100,13 +101,22 @@ class StepWriter {
     bytes_.append(reinterpret_cast<const char*>(&n), sizeof n);
     return *this;
   }
+  // A string for a system call. One that is no CString makes finish() fail.
   StepWriter& text(std::string_view s) {
+    const auto checked = CString::from(s, "a path, argument, environment variable or setting");
+    if (checked) return binary(checked->str());
+    status_ = checked.error();
+    return *this;
+  }
+  // Any bytes, for StepFields::view().
+  StepWriter& binary(std::string_view s) {
     put32(static_cast<std::uint32_t>(s.size()));
     bytes_.append(s);
     bytes_.push_back('\0');
     return *this;
   }
-  std::string finish() {
+  Result<std::string> finish() {
+    SKIFF_CHECK(status_);
     end();
     return std::move(bytes_);
   }
@@ -121,6 +131,7 @@ class StepWriter {
     start_ = 0;
   }
 
+  Result<void> status_;
   std::string bytes_;
   std::size_t start_ = 0;  // of the open step's length; a kind precedes it, so 0 means none
 };

@@ -42,10 +42,11 @@ std::span<const std::string_view> fuzz_seeds() {
           .put(protocol::Tag::container, "abc")
           .put(protocol::Tag::pid, 12)
           .put(protocol::Tag::steps,
-               StepWriter().begin(Step::mount).text("a").text("b").number(3).finish())
+               StepWriter().begin(Step::mount).text("a").text("b").number(3).finish().value())
           .finish() +
       protocol::Frame(protocol::Type::ok, 8).finish();
-  static const std::string steps = StepWriter().begin(Step::exec).number(1).text("/x").finish();
+  static const std::string steps =
+      StepWriter().begin(Step::exec).number(1).text("/x").finish().value();
   static const std::string_view kSeeds[] = {
       frames,
       steps,

@@ -7,6 +7,7 @@
 #include "cel/functions.hpp"
 #include "formats/formats.hpp"
 #include "formats/openapi.hpp"
+#include "skiff/base/c_string.hpp"
 
 namespace skiff::api::cel {
 namespace {
@@ -208,10 +209,12 @@ struct Address {
 };
 
 std::optional<Address> parse_address(const std::string& text) {
+  const Result<CString> ip = CString::from(text, "the address");
+  if (!ip) return std::nullopt;
   Address out;
-  if (inet_pton(AF_INET, text.c_str(), out.bytes) == 1) {
+  if (inet_pton(AF_INET, ip->c_str(), out.bytes) == 1) {
     out.size = 4;
-  } else if (inet_pton(AF_INET6, text.c_str(), out.bytes) == 1) {
+  } else if (inet_pton(AF_INET6, ip->c_str(), out.bytes) == 1) {
     out.size = 16;
     // Reject IPv4-mapped IPv6 addresses.
     static constexpr unsigned char kMapped[12] = {0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff};

@@ -8,6 +8,7 @@
 #include <filesystem>
 #include <set>
 
+#include "skiff/base/c_string.hpp"
 #include "skiff/base/isolated_calls.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/base/unique_fd.hpp"
@@ -59,10 +60,11 @@ Result<std::string> read_log_chunk(const NodeLog& log, std::size_t offset, std::
 }
 
 Result<NodeLog> open_node_log(const std::string& root, const std::string& path) {
+  SKIFF_TRY(const CString name, CString::from(path, "the path"));
   const UniqueFd top(::open(root.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
   if (!top) return errno_error(errno, root);
   // O_PATH, because opening a FIFO blocks and opening a device has side effects.
-  const int fd = sys::real_system().open_at(top.get(), path.c_str(), O_PATH, 0,
+  const int fd = sys::real_system().open_at(top.get(), name.c_str(), O_PATH, 0,
                                             RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS);
   UniqueFd found(fd);
   struct stat status {};
@@ -143,7 +145,7 @@ Result<NodeLog> query_node_log(const std::string& root, const http::Query& query
   const bool plain = names.size() == 1 && filters.empty();
   if (names.size() > kMaxQueryServices) return invalid("query: expected at most 4 services");
   for (const std::string_view name : names) {
-    if (name.find('/') != std::string_view::npos && name.find('\0') == std::string_view::npos) {
+    if (name.find('/') != std::string_view::npos) {
       if (!plain) return invalid("query: a file cannot be combined with other parameters");
       return open_node_log(root, "./" + std::string(name));
     }

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "skiff/base/c_string.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/netlink.hpp"
 
@@ -11,8 +12,8 @@ namespace skiff::netlink {
 
 Result<IpAddress> IpAddress::parse(std::string_view text) {
   IpAddress a;
-  const std::string s(text);
-  a.v6 = s.find(':') != std::string::npos;
+  SKIFF_TRY(const CString s, CString::from(text, "the IP address"));
+  a.v6 = text.find(':') != std::string::npos;
   if (inet_pton(a.v6 ? AF_INET6 : AF_INET, s.c_str(), a.bytes.data()) != 1) {
     return Error{Code::invalid, fmt::format("\"{}\" is not an IP address", text)};
   }

@@ -171,13 +171,6 @@ Result<void> make_cgroup(const ContainerContext& s, const Value& config) {
   return s.cgroups->set_devices(group, device_rules(config));
 }
 
-std::string pod_hostname(const ContainerContext& s) {
-  auto text = files::read(find_shared_files(s.layout, s.sandbox_id) + "/hostname");
-  std::string name = text ? *text : s.sandbox.hostname;
-  while (name.ends_with('\n')) name.pop_back();
-  return name;
-}
-
 Result<PreparedContainer> set_up_container(const ContainerContext& s, const HostPaths& paths,
                                            const std::string& dir) {
   OciInputs in;
@@ -195,7 +188,7 @@ Result<PreparedContainer> set_up_container(const ContainerContext& s, const Host
   in.shim_pid = s.shim_pid;
   in.pause_pid = s.pause_pid;
   in.target_pid = s.target_pid;
-  in.hostname = pod_hostname(s);
+  in.hostname = pod_hostname(s.sandbox);
   in.cgroups_path = "/" + container_cgroup(s.sandbox, s.id);
   in.cgroups_v1 = !s.cgroups->layout().unified();
   const auto& layers = s.config.rootfs.lower_dirs;

@@ -48,12 +48,6 @@ constexpr const char* default_hosts =
     "ff02::1\tip6-allnodes\n"
     "ff02::2\tip6-allrouters\n";
 
-std::string host_name() {
-  char name[256] = {};
-  ::gethostname(name, sizeof name - 1);
-  return name;
-}
-
 std::string read_host_file(const char* path) {
   constexpr std::size_t kMaxBytes = 64U << 20U;  // /etc/hosts may hold a long blocklist
   auto text = files::read(path, kMaxBytes);
@@ -65,8 +59,7 @@ Result<void> write_shared_files(const SandboxContext& s) {
   SKIFF_CHECK(make_directories(dir, private_mode));
   SKIFF_CHECK(write_text(dir + "/resolv.conf", s.config.dns ? resolv_conf(*s.config.dns)
                                                             : read_host_file("/etc/resolv.conf")));
-  std::string name = s.config.hostname.empty() ? host_name() : s.config.hostname;
-  SKIFF_CHECK(write_text(dir + "/hostname", name + "\n"));
+  SKIFF_CHECK(write_text(dir + "/hostname", pod_hostname(s.config) + "\n"));
   return write_text(dir + "/hosts", s.config.host_network ? read_host_file("/etc/hosts")
                                                           : std::string(default_hosts));
 }
@@ -83,7 +76,7 @@ void add_pod_network_sysctls(StepWriter& steps, const SandboxConfig& config) {
       .text("0 " + std::to_string(last_gid));
 }
 
-std::string shim_plan(const SandboxContext& s) {
+Result<std::string> shim_plan(const SandboxContext& s) {
   StepWriter steps;
   auto entry = s.cgroups->entry(shims_cgroup);
   for (const auto& file : entry.task_files) steps.begin(Step::join_cgroup).text(file);
@@ -116,7 +109,8 @@ std::string shim_plan(const SandboxContext& s) {
     steps.begin(Step::write).text("/proc/sys/" + path).text(value);
   }
   protocol::Frame frame(protocol::Type::hello, 0);
-  frame.put(protocol::Tag::steps, steps.finish());
+  SKIFF_TRY(const std::string plan, steps.finish());
+  frame.put(protocol::Tag::steps, plan);
   const bool share = s.config.share_process_namespace && !s.config.host_pid;
   frame.put(protocol::Tag::flags, static_cast<std::uint64_t>(share ? 1 : 0));
   return frame.finish();
@@ -184,11 +178,19 @@ Result<void> set_up_sandbox(const SandboxContext& s, const std::string& dir) {
   SKIFF_CHECK(s.cgroups->create(pod_cgroup(s.config)));
   SKIFF_CHECK(s.cgroups->set_limits(pod_cgroup(s.config), cgroup_limits(s.config.resources)));
   if (!s.config.host_ipc) SKIFF_CHECK(mount_shm(s, dir));
-  SKIFF_CHECK(write_text(dir + "/shim.plan", shim_plan(s)));
+  SKIFF_TRY(const std::string plan, shim_plan(s));
+  SKIFF_CHECK(write_text(dir + "/shim.plan", plan));
   return launch_shim(s, dir);
 }
 
 }  // namespace
+
+std::string pod_hostname(const SandboxConfig& config) {
+  if (!config.hostname.empty()) return config.hostname;
+  char name[256] = {};
+  ::gethostname(name, sizeof name - 1);
+  return name;
+}
 
 Result<void> start_sandbox(const SandboxContext& s) {
   std::string dir = s.layout.sandbox(s.id);

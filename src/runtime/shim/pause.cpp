@@ -43,7 +43,8 @@ int enter_empty_root(sys::System& system, const std::string& mount_point, bool i
   if (r < 0) return r;
   StepWriter steps;
   steps.begin(Step::pivot).text(".").begin(Step::tmpfs_root).text("/empty");
-  if (!StepRunner(system).run(steps.finish())) return -EIO;
+  const Result<std::string> plan = steps.finish();
+  if (!plan || !StepRunner(system).run(*plan)) return -EIO;
   r = system.change_directory("/empty");
   if (r >= 0) r = system.unmount("/empty", detach);
   if (r >= 0 && ::chroot(".") < 0) r = -errno;

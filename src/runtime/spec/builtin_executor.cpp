@@ -110,7 +110,7 @@ class PlanCompiler {
     if (!init_process["terminal"].as_bool()) chown_stdio(init_process);
     if (!userns_path_.empty()) enter_user_namespace();
     SKIFF_CHECK(process(init_process, true, config_["root"]["readonly"].as_bool()));
-    plan_.steps = steps_.finish();
+    SKIFF_TRY(plan_.steps, steps_.finish());
     return std::move(plan_);
   }
 
@@ -126,7 +126,7 @@ class PlanCompiler {
                 (has_cgroup_namespace_ ? CLONE_NEWCGROUP : 0U) |
                 (userns_path_.empty() ? 0U : CLONE_NEWUSER));
     SKIFF_CHECK(process(process_object, false, false));
-    plan_.steps = steps_.finish();
+    SKIFF_TRY(plan_.steps, steps_.finish());
     return std::move(plan_);
   }
 
@@ -439,8 +439,8 @@ class PlanCompiler {
     }
     steps_.begin(Step::seccomp)
         .number(flags)
-        .text(std::string_view(reinterpret_cast<const char*>(program->data()),
-                               program->size() * sizeof(std::uint64_t)));
+        .binary(std::string_view(reinterpret_cast<const char*>(program->data()),
+                                 program->size() * sizeof(std::uint64_t)));
     return {};
   }
 

@@ -99,7 +99,8 @@ TEST_CASE("steps round-trip") {
                          .begin(Step::session)
                          .begin(Step::umask)
                          .number(022)
-                         .finish();
+                         .finish()
+                         .value();
   StepReader reader(plan);
   Step step{};
   std::string_view payload;

@@ -78,7 +78,7 @@ TEST_CASE("samples: the steps of a launch plan") {
                           attach_nested_bind}) {
     writer.begin(step);
   }
-  test::check_sample("shim-steps", writer.text("text").number(258).finish());
+  test::check_sample("shim-steps", writer.text("text").number(258).finish().value());
 }
 
 }  // namespace skiff::runtime::samples_test
