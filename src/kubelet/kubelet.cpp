@@ -67,7 +67,7 @@ class Kubelet::Impl {
         dra_(env, client, options_),
         pod_resources_(env, devices_, dra_, [this] { return all_pods(); }),
         plugins_(env, options_.root_dir + "/plugins_registry", plugin_handlers()),
-        volumes_(env, client, objects_, options_.root_dir, options_.memory_dir),
+        volumes_(env, client, objects_, options_),
         local_volumes_(env, client, options_),
         events_(env, client, "kubelet", options_.node_name),
         puller_(env, client, images, objects_, events_, options_),
@@ -114,8 +114,6 @@ class Kubelet::Impl {
       });
     }
     volumes_.set_csi(&csi_);
-    volumes_.set_security_level(options_.pod_security);
-    volumes_.set_storage_dir(options_.storage_dir);
     csi_.on_in_use_change([this] { return node_.report(); });
     devices_.on_change([this] {
       worker_tasks_.spawn("node's devices", node_.report());

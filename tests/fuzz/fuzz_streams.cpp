@@ -148,7 +148,7 @@ struct Node {
   runtime::ImageStore images{loop.env, {}};
   Options options;
   ObjectCache objects{loop.env, api};
-  VolumeManager volumes{loop.env, api, objects, "", ""};
+  VolumeManager volumes{loop.env, api, objects, options};
   client::EventRecorder events{loop.env, api, "kubelet", "n1"};
   ImagePuller puller{loop.env, api, images, objects, events, options};
   StatusWriter statuses{loop.env, api};

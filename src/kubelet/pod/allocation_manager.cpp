@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "skiff/api/helpers/pod.hpp"
+#include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
 
 namespace skiff::kubelet {
@@ -44,10 +45,28 @@ AllocationManager::Fit AllocationManager::check_fit(const std::string& uid,
   for (const auto& r : rows) {
     // A request that does not grow always fits, even if the node is overcommitted.
     if (r.capacity == 0 || r.requested <= r.allocated ||
-        r.total - r.allocated + r.requested <= r.capacity)
+        r.requested <= r.capacity - (r.total - r.allocated))
       continue;
     const auto kind = r.requested > r.capacity ? Fit::Kind::infeasible : Fit::Kind::insufficient;
     return {kind, r.name, shortage_message(r.name, r.requested, r.total - r.allocated, r.capacity)};
+  }
+  return {};
+}
+
+AllocationManager::Fit AllocationManager::check_others(const std::string& uid,
+                                                       const ResourceAmounts& requested,
+                                                       corev1::Node node) const {
+  for (const auto& [name, amount] : requested.others) {
+    const auto listed = api::read_quantity(node.status().allocatable()[name]);
+    if (amount == 0 || (!listed && !name.starts_with("hugepages-"))) continue;
+    const std::int64_t capacity = listed ? listed->value() : 0;
+    std::int64_t used = 0;  // at most the capacity, so that it cannot overflow
+    for (const auto& [other, allocated] : allocated_) {
+      if (other == uid || !allocated.others.contains(name)) continue;
+      used += std::min(allocated.others.at(name), capacity - used);
+    }
+    if (amount <= capacity - used) continue;
+    return {Fit::Kind::insufficient, name, shortage_message(name.c_str(), amount, used, capacity)};
   }
   return {};
 }

@@ -1,4 +1,4 @@
-// The allocation manager: tracks the CPU, memory and host ports of this node's pods, and checks
+// The allocation manager: tracks the resources and host ports of this node's pods, and checks
 // whether more fits.
 #pragma once
 
@@ -25,6 +25,10 @@ class AllocationManager {
   };
   // Checks whether `requested` fits in place of the pod's current allocation.
   Fit check_fit(const std::string& uid, const ResourceAmounts& requested) const;
+  // The same for ResourceAmounts::others, which cannot be resized. As upstream, an extended
+  // resource that `node` does not list always fits: something else manages it.
+  Fit check_others(const std::string& uid, const ResourceAmounts& requested,
+                   corev1::Node node) const;
   // Replaces the pod's allocation, whether or not it fits.
   void reserve_resources(const std::string& uid, const ResourceAmounts& amounts);
   // Reserves all of the pod's host ports, or none. Returns false on a conflict.

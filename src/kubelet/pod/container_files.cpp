@@ -1,9 +1,10 @@
 #include "pod/container_files.hpp"
 
 #include <filesystem>
-#include <fstream>
 
+#include "common/pod_files.hpp"
 #include "spec/hostname.hpp"
+#include "volumes/volumes.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -20,11 +21,7 @@ Result<runtime::Mount> write_mounted_file(const std::string& path, const std::st
                                           int mode, const std::string& container_path) {
   std::error_code ec;
   fs::create_directories(fs::path(path).parent_path(), ec);
-  std::ofstream out(path, std::ios::trunc);
-  out << text;
-  out.close();
-  if (!out) return errno_error(errno, "write " + path);
-  fs::permissions(path, static_cast<fs::perms>(mode), ec);
+  SKIFF_CHECK(write_in_place(path, {text, mode}, -1));
   runtime::Mount mount;
   mount.container_path = container_path;
   mount.host_path = path;
@@ -60,14 +57,9 @@ Result<std::vector<runtime::Mount>> write_container_files(const std::string& pod
 std::string read_termination_message(const std::string& pod_directory,
                                      const runtime::ContainerStatus& instance) {
   constexpr std::size_t kMaxBytes = 4096;
-  std::ifstream in(message_file(pod_directory, instance.config.name, instance.config.attempt),
-                   std::ios::binary | std::ios::ate);
-  if (!in) return "";
-  const auto size = static_cast<std::size_t>(in.tellg());
-  std::string out(std::min(size, kMaxBytes), '\0');
-  in.seekg(static_cast<std::streamoff>(size - out.size()));
-  in.read(out.data(), static_cast<std::streamsize>(out.size()));
-  return out;
+  const fs::path file = message_file(pod_directory, instance.config.name, instance.config.attempt);
+  const Result<std::string> text = read_pod_file(file.parent_path(), file.filename(), kMaxBytes);
+  return text ? *text : "";
 }
 
 void remove_termination_message(const std::string& pod_directory,

@@ -195,6 +195,11 @@ Task<Result<runtime::ContainerConfig>> ContainerStarter::make_config(PodPtr pod,
   if (!config) co_return report_failure(name, kConfigError, config.error());
   environments_.set_used(name, env_and_args_bytes(*config));
   auto mounts = ctx_.volumes.mounts(*pod, container, *environment);
+  // The volume refresh reports why a volume is not set up.
+  if (!mounts && mounts.error().code == Code::unavailable) {
+    waiting_[name] = {"ContainerCreating", mounts.error().message};
+    co_return mounts.error();
+  }
   if (!mounts) co_return report_failure(name, kConfigError, mounts.error());
   const int attempt = containers_.next_attempt(name);
   const auto files = co_await write_files(pod, name, attempt);

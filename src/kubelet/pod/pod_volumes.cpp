@@ -83,11 +83,13 @@ Task<void> PodVolumes::refresh_loop() {
   TimePoint next = ctx_.volumes.next_renewal(pod_->uid());
   while (refresh_ == Refresh::running) {
     co_await race(pod_.refresh_trigger().wait(next), wait_for_clock_jump());
+    const std::size_t set_up_before = ctx_.volumes.count_set_up(pod_->uid());
     auto refresh = contain(ctx_.env, "kubelet", pod_->key().to_string(), set_up());
     const Result<void> refreshed = co_await std::move(refresh);
     if (refreshed) {
       // A container may be waiting for the volume.
-      if (std::exchange(failures, 0) > 0) pod_.sync_trigger().request();
+      const bool added = ctx_.volumes.count_set_up(pod_->uid()) > set_up_before;
+      if (std::exchange(failures, 0) > 0 || added) pod_.sync_trigger().request();
       next = ctx_.volumes.next_renewal(pod_->uid());
       continue;
     }

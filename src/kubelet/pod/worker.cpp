@@ -10,8 +10,12 @@
 namespace skiff::kubelet {
 namespace {
 
-// Runs all admission checks, and reserves the pod's host ports. `node` is null if its labels do not
-// matter.
+// After a reboot, the Node has taints and lacks devices for a while. That must not fail its pods.
+bool is_first_admission(corev1::Pod pod) {
+  return !is_static_uid(pod.uid()) && pod.status().start_time().empty();
+}
+
+// Runs all admission checks, and reserves the pod's host ports. `node` may be null.
 std::optional<Rejection> admit_new_pod(const Context& ctx, corev1::Pod pod,
                                        const api::Ptr<corev1::Node>& node) {
   const bool ports_free = ctx.allocations.reserve_ports(pod.uid(), pod);
@@ -26,7 +30,14 @@ std::optional<Rejection> admit_new_pod(const Context& ctx, corev1::Pod pod,
   if (!is_static_uid(pod.uid())) {
     if (auto rejection = check_under_pressure(pod, ctx.pressures)) return rejection;
   }
-  return ctx.devices != nullptr ? ctx.devices->check_admission(pod) : std::nullopt;
+  if (ctx.devices != nullptr) {
+    if (auto rejection = ctx.devices->check_admission(pod)) return rejection;
+  }
+  if (!node || !is_first_admission(pod)) return std::nullopt;
+  const auto others = ctx.allocations.check_others(pod.uid(), requests_of(pod), *node);
+  if (others.kind != AllocationManager::Fit::Kind::fits)
+    return Rejection{"OutOf" + others.resource, others.message};
+  return check_taints(pod, *node);
 }
 
 void add_device_health(const Context& ctx, const PodPtr& pod, StatusInput& input) {
@@ -64,6 +75,13 @@ PodWorker::~PodWorker() = default;
 void PodWorker::adopt(const runtime::SandboxStatus& sandbox,
                       const std::vector<runtime::ContainerStatus>& containers) {
   sandbox_.adopt(sandbox);
+  if (sandbox.state == runtime::SandboxState::ready) {
+    // A new pod's worker can run before this one.
+    resize_.update(pod_.ptr());
+    ctx_.allocations.reserve_resources(pod_->uid(), requests_of(*pod_));
+    ctx_.allocations.reserve_ports(pod_->uid(), *pod_);
+    ctx_.volumes.adopt(*pod_);
+  }
   for (const auto& c : containers)
     containers_.add(c.config.name, c.id, static_cast<int>(c.config.attempt));
 }
@@ -205,12 +223,15 @@ Task<TimePoint> PodWorker::sync() {
 
 Task<Result<void>> PodWorker::admit() {
   api::Ptr<corev1::Node> node;
-  if (!sandbox_.exists() && has_node_constraints(*pod_)) {
+  const bool needs_labels = has_node_constraints(*pod_);
+  if (!sandbox_.exists() && (needs_labels || is_first_admission(*pod_))) {
     // A rejection is final, so it must not rest on a cache that is older than the scheduler's.
     const client::Resource<corev1::Node> nodes(ctx_.client);
     const api::NamespacedName key{"", ctx_.options.node_name};
     const auto current = co_await nodes.get(key);
-    if (!current && !is_static_uid(pod_->uid())) co_return current.error();
+    // A Node that is not registered has no taints.
+    const bool known = current || (current.error().code == Code::not_found && !needs_labels);
+    if (!known && !is_static_uid(pod_->uid())) co_return current.error();
     if (current) node = *current;
     if (!pod_.lifecycle().active()) co_return Result<void>();
   }

@@ -114,4 +114,16 @@ std::optional<Rejection> check_node_affinity(corev1::Pod pod, corev1::Node node)
       "Predicate NodeAffinity failed: node(s) didn't match Pod's node affinity/selector"};
 }
 
+std::optional<Rejection> check_taints(corev1::Pod pod, corev1::Node node) {
+  for (const corev1::Taint taint : node.spec().taints()) {
+    if (taint.effect() != corev1::TaintEffect::kNoExecute) continue;
+    if (api::any_tolerates(pod.spec().tolerations().json(), api::Taint::parse(taint.json())))
+      continue;
+    return Rejection{
+        "TaintToleration",
+        "Predicate TaintToleration failed: node(s) had taints that the pod didn't tolerate"};
+  }
+  return std::nullopt;
+}
+
 }  // namespace skiff::kubelet

@@ -22,6 +22,8 @@ std::optional<Rejection> check_admission(corev1::Pod pod);
 bool has_node_constraints(corev1::Pod pod);
 // A pod that sets nodeName bypasses the scheduler, so the kubelet checks these as well.
 std::optional<Rejection> check_node_affinity(corev1::Pod pod, corev1::Node node);
+// As upstream, only taints with the effect NoExecute count.
+std::optional<Rejection> check_taints(corev1::Pod pod, corev1::Node node);
 
 // Rejects non-critical pods under node pressure. Under memory pressure alone, it rejects only
 // BestEffort pods that do not tolerate it.

@@ -119,7 +119,15 @@ runtime::Resources pod_resources(corev1::Pod pod) {
 }
 
 ResourceAmounts requests_of(corev1::Pod pod) {
-  return cpu_and_memory(api::pod_requests(pod.json(), {.use_status = false}));
+  const api::ResourceList requests = api::pod_requests(pod.json(), {.use_status = false});
+  ResourceAmounts out = cpu_and_memory(requests);
+  for (const auto& [name, amount] : requests) {
+    if (name != "cpu" && name != "memory") out.others[name] = amount.value();
+  }
+  for (const auto mapping : pod.status().extended_resource_claim_status().request_mappings()) {
+    out.others.erase(mapping.resource_name());
+  }
+  return out;
 }
 
 std::string qos_class_of(corev1::Pod pod) { return lower(api::qos_class(pod)); }

@@ -19,6 +19,8 @@ runtime::Resources pod_resources(corev1::Pod pod);
 struct ResourceAmounts {
   std::int64_t cpu_milli = 0;
   std::int64_t memory_bytes = 0;
+  // Ephemeral storage and huge pages in bytes, and extended resources that DRA does not provide.
+  std::map<std::string, std::int64_t> others;
   bool operator==(const ResourceAmounts&) const = default;
 };
 

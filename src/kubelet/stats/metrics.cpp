@@ -222,7 +222,8 @@ Task<std::string> StatsProvider::kubelet_metrics() {
   VolumeManager::UsageByPod claims = co_await volumes_.usage(all_pods);
   for (const PodPtr& pod : all_pods) {
     if (api::is_pod_terminal(*pod)) continue;
-    desired += pod->spec().volumes().size();
+    const VolumeUse use(*pod);
+    desired += use.mounts.size() + use.devices.size();
     actual += volumes_.count_set_up(pod->uid());
     for (const VolumeManager::ClaimUsage& claim : claims[pod->uid()]) {
       const Labels labels{{"namespace", pod->ns()}, {"persistentvolumeclaim", claim.claim}};

@@ -10,7 +10,8 @@
 #include <filesystem>
 #include <set>
 
-#include "skiff/base/files.hpp"
+#include "common/pod_files.hpp"
+#include "skiff/base/c_string.hpp"
 #include "skiff/linux/file_tree.hpp"
 #include "skiff/linux/system.hpp"
 #include "skiff/linux/users.hpp"
@@ -27,31 +28,10 @@ namespace fs = std::filesystem;
 // Marks an empty file that is only a mount point. The API allows no mode above 0777.
 constexpr int kMountPointMode = S_ISVTX | 0644;
 
-Result<void> write_file(const fs::path& path, const VolumeFile& file, std::int64_t group) {
-  const std::string& content = file.content;
-  const int fd = ::open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-  if (fd < 0) return errno_error(errno, "open " + path.string());
-  std::size_t done = 0;
-  int error = 0;
-  while (done < content.size() && error == 0) {
-    const ssize_t n = ::write(fd, content.data() + done, content.size() - done);
-    if (n < 0 && errno != EINTR) error = errno;
-    if (n > 0) done += static_cast<std::size_t>(n);
-  }
-  if (error == 0 && ::fchown(fd, static_cast<uid_t>(file.owner), static_cast<gid_t>(group)) != 0) {
-    error = errno;
-  }
-  // The group gets read access only, because databases reject a group-writable key.
-  const int mode = group >= 0 ? file.mode | 0440 : file.mode;
-  if (error == 0 && ::fchmod(fd, static_cast<mode_t>(mode)) != 0) error = errno;
-  ::close(fd);
-  if (error == EINVAL && !sys::user_range().maps_all_uids) {
-    return invalid(
-        "the pod's runAsUser or fsGroup is outside the ID range of this rootless node; install "
-        "uidmap and give the node's user a large enough range in /etc/subuid and /etc/subgid");
-  }
-  if (error != 0) return errno_error(error, "write " + path.string());
-  return {};
+Result<std::string> read_key(const fs::path& path) {
+  std::error_code ec;
+  const fs::path real = fs::weakly_canonical(path, ec);  // the links are the kubelet's own
+  return read_pod_file(real.parent_path(), real.filename(), SIZE_MAX);
 }
 
 bool is_up_to_date(const fs::path& data, const VolumeFiles& files) {
@@ -62,12 +42,8 @@ bool is_up_to_date(const fs::path& data, const VolumeFiles& files) {
     if (it->status(ec).permissions() == fs::perms(kMountPointMode)) continue;
     const auto file = files.find(it->path().lexically_relative(data).string());
     if (file == files.end() || it->file_size(ec) != file->second.content.size()) return false;
-    std::string content(file->second.content.size(), '\0');
-    const int fd = ::open(it->path().c_str(), O_RDONLY | O_CLOEXEC);
-    if (fd < 0) return false;
-    const ssize_t n = ::read(fd, content.data(), content.size());
-    ::close(fd);
-    if (n != static_cast<ssize_t>(content.size()) || content != file->second.content) return false;
+    const auto content = read_pod_file(data, file->first, SIZE_MAX);
+    if (!content || *content != file->second.content) return false;
     ++found;
   }
   return !ec && found == files.size();
@@ -80,11 +56,11 @@ Result<void> copy_key(const fs::path& key, const fs::path& target) {
   struct stat st {};
   const bool exists = ::stat(key.c_str(), &st) == 0 && S_ISREG(st.st_mode);
   if (exists) {
-    SKIFF_TRY(file.content, files::read(key));
+    SKIFF_TRY(file.content, read_key(key));
     file.mode = static_cast<int>(st.st_mode & 0777U);
   }
-  if (const auto current = files::read(target); current && *current == file.content) return {};
-  SKIFF_CHECK(write_file(target, file, -1));
+  if (const auto current = read_key(target); current && *current == file.content) return {};
+  SKIFF_CHECK(write_in_place(target, file, -1));
   if (exists && ::chown(target.c_str(), st.st_uid, st.st_gid) != 0) {
     return errno_error(errno, "chown " + target.string());
   }
@@ -171,6 +147,34 @@ bool source_is_directory(const runtime::Mount& mount) {
 
 }  // namespace
 
+Result<void> write_in_place(const std::string& path, const VolumeFile& file, std::int64_t group) {
+  const std::string& content = file.content;
+  SKIFF_TRY(const CString name, CString::from(path, "the path"));
+  const int fd = ::open(name.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_NONBLOCK | O_CLOEXEC, 0600);
+  if (fd < 0) return errno_error(errno, "open " + path);
+  std::size_t done = 0;
+  int error = 0;
+  while (done < content.size() && error == 0) {
+    const ssize_t n = ::write(fd, content.data() + done, content.size() - done);
+    if (n < 0 && errno != EINTR) error = errno;
+    if (n > 0) done += static_cast<std::size_t>(n);
+  }
+  if (error == 0 && ::fchown(fd, static_cast<uid_t>(file.owner), static_cast<gid_t>(group)) != 0) {
+    error = errno;
+  }
+  // The group gets read access only, because databases reject a group-writable key.
+  const int mode = group >= 0 ? file.mode | 0440 : file.mode;
+  if (error == 0 && ::fchmod(fd, static_cast<mode_t>(mode)) != 0) error = errno;
+  ::close(fd);
+  if (error == EINVAL && !sys::user_range().maps_all_uids) {
+    return invalid(
+        "the pod's runAsUser or fsGroup is outside the ID range of this rootless node; install "
+        "uidmap and give the node's user a large enough range in /etc/subuid and /etc/subgid");
+  }
+  if (error != 0) return errno_error(error, "write " + path);
+  return {};
+}
+
 std::uint64_t tmpfs_bytes(const VolumeFiles& files) {
   const auto page = static_cast<std::uint64_t>(::sysconf(_SC_PAGESIZE));
   std::uint64_t pages = 0;
@@ -238,7 +242,7 @@ Result<void> write_atomically(const std::string& directory, const VolumeFiles& f
   for (const auto& [path, file] : files) {
     const fs::path target = fs::path(new_data_dir) / path;
     fs::create_directories(target.parent_path(), ec);
-    if (Result<void> written = write_file(target, file, fs_group); !written) {
+    if (Result<void> written = write_in_place(target, file, fs_group); !written) {
       fs::remove_all(new_data_dir, ec);  // or every retry would leave a directory behind
       return written;
     }

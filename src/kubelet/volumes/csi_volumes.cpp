@@ -119,8 +119,8 @@ void CsiVolumes::assign_paths(Mount& mount) const {
   r.target = root + "/pods/" + r.uid + "/volumes/kubernetes.io~csi/" + r.name + "/mount";
 }
 
-Task<Result<std::string>> CsiVolumes::publish_claim(PodPtr pod, corev1::Volume source,
-                                                    ClaimPtr claim, VolumePtr volume) {
+Task<Result<std::string>> CsiVolumes::publish_claim(PodPtr pod, ClaimPtr claim, VolumePtr volume,
+                                                    bool read_only) {
   const auto known = mounted_.find(pod->uid() + "/" + volume->name());
   if (known != mounted_.end()) {
     const MountPtr mount = known->second;
@@ -144,7 +144,7 @@ Task<Result<std::string>> CsiVolumes::publish_claim(PodPtr pod, corev1::Volume s
   capability.fs_type = csi.fs_type();
   capability.mount_options = api::to_vector(spec.mount_options());
   capability.access_mode = spec.access_modes()[0].str();
-  mount->read_only = csi.read_only() || source.persistent_volume_claim().read_only();
+  mount->read_only = read_only;
   mount->stage_secret = secret_key(csi.node_stage_secret_ref(), *pod);
   mount->publish_secret = secret_key(csi.node_publish_secret_ref(), *pod);
   mount->expand_secret = secret_key(csi.node_expand_secret_ref(), *pod);

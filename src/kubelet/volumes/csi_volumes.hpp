@@ -72,10 +72,10 @@ class CsiVolumes {
   CsiVolumes(Env env, client::Client& client, ObjectCache& objects, CsiDrivers& drivers,
              const Options& options);
 
-  // Publishes the pod's volume `source`, whose PVC `claim` is bound to `volume`, and returns its
-  // directory or device. If already published, checks for expansion.
-  Task<Result<std::string>> publish_claim(PodPtr pod, corev1::Volume source, ClaimPtr claim,
-                                          VolumePtr volume);
+  // Publishes `volume`, to which the pod's `claim` is bound, and returns its directory or device.
+  // If already published, checks for expansion.
+  Task<Result<std::string>> publish_claim(PodPtr pod, ClaimPtr claim, VolumePtr volume,
+                                          bool read_only);
   // Publishes a CSI ephemeral inline volume.
   Task<Result<std::string>> publish_inline(PodPtr pod, corev1::Volume source);
   // Unpublishes all of the pod's volumes. Succeeds if there are none. A failure to unstage does not

@@ -10,6 +10,7 @@
 #include "common/pod.hpp"
 #include "skiff/api/pod_resources.hpp"
 #include "skiff/api/quantity.hpp"
+#include "skiff/base/c_string.hpp"
 #include "skiff/base/text.hpp"
 #include "spec/resources.hpp"
 #include "volumes/mount_points.hpp"
@@ -110,16 +111,15 @@ std::string volume_directory(const std::string& root, const std::string& uid, Vo
   return root + "/pods/" + uid + "/volumes/kubernetes.io~" + plugin_name(type) + "/";
 }
 
-bool is_unused_storage(corev1::Pod pod, corev1::Volume volume) {
-  const VolumeType type = volume_type(volume);
-  if (type != VolumeType::claim && type != VolumeType::csi) return false;
-  for (const auto containers : api::container_lists(pod.spec())) {
-    for (const corev1::Container container : containers) {
-      if (find_named(container.volume_mounts(), volume.name()).is_set()) return false;
-      if (find_named(container.volume_devices(), volume.name()).is_set()) return false;
-    }
+VolumeUse::VolumeUse(corev1::Pod pod) {
+  for (const auto containers : api::container_lists(pod.spec())) add(containers);
+}
+
+void VolumeUse::add(api::ListView<corev1::Container> containers) {
+  for (const corev1::Container container : containers) {
+    for (const auto mount : container.volume_mounts()) mounts.insert(mount.name());
+    for (const auto device : container.volume_devices()) devices.insert(device.name());
   }
-  return true;
 }
 
 std::int64_t fs_group_of(corev1::Pod pod) {
@@ -171,15 +171,15 @@ Result<void> make_empty_dir(const std::string& path, corev1::Pod pod,
 
 Result<void> ensure_host_path(corev1::HostPathVolumeSource source) {
   using Type = corev1::HostPathType;
-  const std::string& path = source.path();
+  SKIFF_TRY(const CString path, CString::from(source.path(), "the hostPath"));
   const Type type = source.type();
   if (type.empty()) return {};
   struct stat st {};
   const bool exists = ::stat(path.c_str(), &st) == 0;
-  if (type == Type::kDirectoryOrCreate && !exists) return make_directory(path, 0755, -1);
+  if (type == Type::kDirectoryOrCreate && !exists) return make_directory(path.str(), 0755, -1);
   if (type == Type::kFileOrCreate && !exists) {
     const int fd = ::open(path.c_str(), O_CREAT | O_WRONLY | O_CLOEXEC, 0644);
-    if (fd < 0) return errno_error(errno, "create " + path);
+    if (fd < 0) return errno_error(errno, "create " + path.str());
     ::close(fd);
     return {};
   }
@@ -196,7 +196,7 @@ Result<void> ensure_host_path(corev1::HostPathVolumeSource source) {
                {Type::kBlockDevice, "block device", S_IFBLK}};
   for (const auto& kind : kinds) {
     if (type == kind.type && (!exists || (st.st_mode & S_IFMT) != kind.format)) {
-      return invalid("hostPath type check failed: " + path + " is not a " + kind.what);
+      return invalid("hostPath type check failed: " + path.str() + " is not a " + kind.what);
     }
   }
   return {};

@@ -4,6 +4,7 @@
 
 #include <string>
 
+#include <set>
 #include "common/api_types.hpp"
 
 namespace skiff::kubelet {
@@ -38,8 +39,17 @@ std::string source_field_name(api::View source);
 
 // "ROOT/pods/UID/volumes/kubernetes.io~empty-dir/". `type` is not host_path, claim or unsupported.
 std::string volume_directory(const std::string& root, const std::string& uid, VolumeType type);
-// Returns true for a PVC or CSI volume that no container uses, which is not mounted.
-bool is_unused_storage(corev1::Pod pod, corev1::Volume volume);
+// The names of the volumes that containers use. As upstream, the others are not set up.
+struct VolumeUse {
+  VolumeUse() = default;
+  explicit VolumeUse(corev1::Pod pod);
+  void add(api::ListView<corev1::Container> containers);
+  bool contains(const std::string& name) const {
+    return mounts.contains(name) || devices.contains(name);
+  }
+  std::set<std::string> mounts;
+  std::set<std::string> devices;
+};
 std::int64_t fs_group_of(corev1::Pod pod);  // -1: none
 
 // The following functions block.

@@ -6,8 +6,10 @@
 #include <algorithm>
 #include <set>
 
+#include <filesystem>
 #include "skiff/api/editors/core.hpp"
 #include "skiff/base/log.hpp"
+#include "skiff/wellknown/forwarded_ports.hpp"
 #include "skiff/wellknown/local_path.hpp"
 #include "skiff/wellknown/volume_path.hpp"
 #include "volumes/layout.hpp"
@@ -50,10 +52,8 @@ std::set<std::string> referenced_names(const std::vector<Ptr<corev1::PersistentV
 }
 
 // Blocks.
-bool lacks_directory(corev1::PersistentVolume volume) {
-  // The path differs from the one in the storage directory if the data directory was moved.
-  const std::string& path = wellknown::volume_path(volume.spec());
-  return !is_unused_volume(volume) && ::access(path.c_str(), F_OK) != 0;
+bool lacks_directory(corev1::PersistentVolume volume, const Result<CString>& path) {
+  return !is_unused_volume(volume) && (!path || ::access(path->c_str(), F_OK) != 0);
 }
 
 struct DirectoryState {
@@ -64,7 +64,8 @@ struct DirectoryState {
 
 // Restores retained data, even if no pod uses the volume yet, or creates the directory of an unused
 // shared volume. Blocks.
-DirectoryState restore_directory(const std::string& storage, corev1::PersistentVolume volume) {
+DirectoryState restore_directory(const std::string& storage, corev1::PersistentVolume volume,
+                                 const Result<CString>& directory) {
   Result<void> restored = restore_volume(storage, volume);
   const bool creates = restored && is_unused_volume(volume) &&
                        volume.annotations().contains(wellknown::local_path::kShared);
@@ -78,10 +79,33 @@ DirectoryState restore_directory(const std::string& storage, corev1::PersistentV
     log::warn("kubelet", "failed to restore a local volume; its data is kept",
               {{"volume", volume.name()}, {"error", restored.error()}});
   }
-  return {lacks_directory(volume), failed, creates && restored};
+  return {lacks_directory(volume, directory), failed, creates && restored};
 }
 
 }  // namespace
+
+bool is_provisioned(corev1::PersistentVolume volume) {
+  return volume.annotations()["pv.kubernetes.io/provisioned-by"] ==
+         wellknown::local_path::kProvisioner;
+}
+
+Result<CString> host_volume_path(const Options& options, corev1::PersistentVolume volume) {
+  using wellknown::local_path::kNode;
+  if (!is_provisioned(volume))
+    return CString::from(wellknown::volume_path(volume.spec()), "the path");
+  std::filesystem::path storage = options.storage_dir;
+  if (const std::string& owner = volume.labels()[kNode]; owner != options.node_name) {
+    const bool shared = options.node_labels.contains(wellknown::kLocalCluster) &&
+                        volume.annotations().contains(wellknown::local_path::kShared);
+    if (!shared || !is_file_name(owner)) {
+      return invalid(
+          fmt::format("volume {} belongs to node \"{}\" (label {})", volume.name(), owner, kNode));
+    }
+    // The data directories of a local cluster have one parent, and the names of their nodes.
+    storage = storage.parent_path().parent_path() / owner / storage.filename();
+  }
+  return CString::from(storage.string() + "/" + volume.name(), "the path");
+}
 
 LocalVolumes::LocalVolumes(Env env, client::Client& client, const Options& options)
     : env_(env),
@@ -116,14 +140,18 @@ Task<void> LocalVolumes::check_directories() {
   for (;;) {
     co_await env_.clock->sleep_for(kDirectoryCheckPeriod);
     std::vector<VolumePtr> live;
+    std::vector<Result<CString>> paths;
     for (const VolumePtr& volume : volumes_.all()) {
-      if (volume->has_finalizer(kFinalizer) && !awaits_release(*volume)) live.push_back(volume);
+      if (!volume->has_finalizer(kFinalizer) || awaits_release(*volume)) continue;
+      live.push_back(volume);
+      paths.push_back(host_volume_path(options_, *volume));
     }
     if (live.empty()) continue;
-    auto compare = [live]() -> Result<std::vector<VolumePtr>> {
+    auto compare = [live, paths]() -> Result<std::vector<VolumePtr>> {
       std::vector<VolumePtr> changed;
-      for (const VolumePtr& volume : live) {
-        if (lacks_directory(*volume) != is_marked_missing(*volume)) changed.push_back(volume);
+      for (std::size_t i = 0; i < live.size(); ++i) {
+        const bool missing = lacks_directory(*live[i], paths[i]);
+        if (missing != is_marked_missing(*live[i])) changed.push_back(live[i]);
       }
       return changed;
     };
@@ -245,8 +273,9 @@ Task<Result<client::Outcome>> LocalVolumes::reconcile(api::NamespacedName key) {
 }
 
 Task<Result<client::Outcome>> LocalVolumes::sync_directory(VolumePtr volume) {
-  auto restore = [storage = options_.storage_dir, volume]() -> Result<DirectoryState> {
-    return restore_directory(storage, *volume);
+  auto restore = [storage = options_.storage_dir, volume,
+                  path = host_volume_path(options_, *volume)]() -> Result<DirectoryState> {
+    return restore_directory(storage, *volume, path);
   };
   auto restoring = storage_.run("restore " + volume->uid(), kVolumeCallTimeout, std::move(restore));
   SKIFF_CO_TRY(const DirectoryState state, co_await std::move(restoring));

@@ -5,6 +5,7 @@
 
 #include <string>
 
+#include "skiff/base/c_string.hpp"
 #include "skiff/base/isolated_calls.hpp"
 #include "skiff/client/cached_resource.hpp"
 #include "skiff/client/reconcile.hpp"
@@ -12,6 +13,13 @@
 #include "volumes/released_volumes.hpp"
 
 namespace skiff::kubelet {
+
+// Whether the built-in local-path provisioner has made the volume.
+bool is_provisioned(corev1::PersistentVolume volume);
+// The path of a `local` or `hostPath` volume on this node. The spec of a provisioned volume repeats
+// what some node has reported, so its path is derived from its name instead, and another node's
+// volume is refused. Pure.
+Result<CString> host_volume_path(const Options& options, corev1::PersistentVolume volume);
 
 class LocalVolumes final : public client::Reconciler {
  public:

@@ -77,6 +77,8 @@ Result<void> mount_nfs(const NfsShare& share, const std::string& mount_point) {
   if (ec) return errno_error(ec.value(), "mkdir " + mount_point);
   const bool ipv6 = share.server.find(':') != std::string::npos && !share.server.starts_with('[');
   const std::string source = (ipv6 ? "[" + share.server + "]" : share.server) + ":" + share.path;
+  if (source.starts_with('-')) return invalid("the NFS server's name starts with a hyphen");
+  // run_program() also refuses NUL characters if there is no helper.
   sys::Program helper{.argv = {"mount.nfs", source, mount_point}, .timeout = kNfsMountTimeout};
   if (!share.options.empty())
     helper.argv.insert(helper.argv.end(), {"-o", join(share.options, ",")});

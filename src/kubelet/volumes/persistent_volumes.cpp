@@ -5,6 +5,7 @@
 #include <filesystem>
 #include <fstream>
 
+#include "common/node_selector.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/claims.hpp"
 #include "skiff/base/fan_out.hpp"
@@ -12,10 +13,10 @@
 #include "skiff/client/resource.hpp"
 #include "skiff/linux/program.hpp"
 #include "skiff/wellknown/local_path.hpp"
-#include "skiff/wellknown/volume_path.hpp"
 #include "volumes/csi_checkpoint.hpp"
 #include "volumes/csi_volumes.hpp"
 #include "volumes/layout.hpp"
+#include "volumes/local_volumes.hpp"
 #include "volumes/mount_points.hpp"
 #include "volumes/released_volumes.hpp"
 #include "volumes/volumes.hpp"
@@ -23,7 +24,6 @@
 namespace skiff::kubelet {
 namespace {
 
-constexpr const char* kProvisionedBy = "pv.kubernetes.io/provisioned-by";
 constexpr Duration kMeasureTimeout = 5s;  // half of Prometheus' default scrape timeout
 
 // With `make`, a missing path becomes a directory that everyone can write to.
@@ -64,7 +64,7 @@ Result<void> run_command(const std::vector<std::string>& argv) {
 }
 
 // Formats the disk only if blkid finds no signature on it, not even a partition table.
-Result<void> format_if_empty(const std::string& device, const std::string& type) {
+Result<void> format_if_empty(const std::string& device, const std::string& type, bool read_only) {
   if (type.find('/') != std::string::npos)
     return invalid("\"" + type + "\" is not a valid file system type");
   // blkid does not distinguish an empty disk from an unreadable one.
@@ -72,6 +72,7 @@ Result<void> format_if_empty(const std::string& device, const std::string& type)
   constexpr int kNothingFound = 2;
   SKIFF_TRY(const auto probe, sys::run_program({.argv = {"blkid", "-p", device}}));
   if (probe.status != kNothingFound || !probe.errors.empty()) return {};
+  if (read_only) return invalid("failed to mount the unformatted disk " + device + " read-only");
   return run_command({"mkfs." + type, device});
 }
 
@@ -84,23 +85,28 @@ Result<std::string> find_disk(const std::string& path) {
   return device;
 }
 
-Result<void> mount_disk(const std::string& device, corev1::PersistentVolumeSpec spec,
-                        const std::string& at) {
+Result<void> mount_with_options(const std::string& source, std::string options,
+                                corev1::PersistentVolumeSpec spec, const std::string& at) {
   if (is_mounted(at)) return {};
   SKIFF_CHECK(ensure_path(at, true));
-  std::string options = "defaults";
   for (const std::string& option : spec.mount_options()) options += "," + option;
-  return run_command({"mount", "-o", options, device, at});
+  return run_command({"mount", "-o", options, source, at});
 }
 
-// Mounts a volume of the type `local` at `pod_path` and applies the pod's fsGroup. Returns the path
-// for containers: the volume's directory, or `pod_path` for a disk.
+// Mounts the `local` volume at `path` on `pod_path` and applies the pod's fsGroup. Returns the path
+// for containers: `pod_path` for a disk or with mount options, and otherwise `path`.
 Result<std::string> mount_local(corev1::Pod pod, corev1::PersistentVolumeSpec spec,
-                                const std::string& disk, const std::string& pod_path) {
-  std::string path = spec.local().path();
+                                std::string path, const std::string& disk,
+                                const std::string& pod_path, bool read_only) {
   std::error_code ec;
   if (!disk.empty()) {
-    SKIFF_CHECK(mount_disk(disk, spec, pod_path));
+    // The kernel refuses "ro" while another pod has the disk mounted for writing.
+    if (!read_only || !mount_with_options(disk, "ro", spec, pod_path)) {
+      SKIFF_CHECK(mount_with_options(disk, "defaults", spec, pod_path));
+    }
+    path = pod_path;
+  } else if (!spec.mount_options().empty()) {
+    SKIFF_CHECK(mount_with_options(path, "bind", spec, pod_path));
     path = pod_path;
   } else if (!is_mounted(pod_path)) {
     // For backup tools, which look for volumes in the pod's directory. Containers do not depend on
@@ -112,23 +118,49 @@ Result<std::string> mount_local(corev1::Pod pod, corev1::PersistentVolumeSpec sp
     }
   }
   // Skip running pods: databases, for example, depend on their file permissions.
-  if (pod.status().phase() == "Running") return path;
+  if (read_only || pod.status().phase() == "Running") return path;
   const std::int64_t group = fs_group_of(pod);
   if (group >= 0) SKIFF_CHECK(apply_fs_group(std::filesystem::canonical(path, ec), group, false));
   return path;
 }
 
+// Whether the pod only reads the volume, whose claim it may name several times. As upstream, the
+// access mode ReadOnlyMany does not restrict a pod.
+bool only_reads(corev1::Pod pod, const std::string& claim, corev1::PersistentVolumeSpec spec) {
+  const auto writes = [&](corev1::Volume source) {
+    return api::pvc_name(pod, source) == claim && !source.persistent_volume_claim().read_only();
+  };
+  const auto is_ro = [](const std::string& option) { return option == "ro"; };
+  return spec.csi().read_only() || spec.nfs().read_only() ||
+         std::ranges::any_of(spec.mount_options(), is_ro) ||
+         std::ranges::none_of(pod.spec().volumes(), writes);
+}
+
 }  // namespace
 
-// The scheduler checks ReadWriteOncePod too, but a pod can name its node.
-Result<void> VolumeManager::reserve_claim(corev1::Pod pod, corev1::PersistentVolumeClaim claim) {
-  if (!claim.spec().access_modes().contains(
-          corev1::PersistentVolumeAccessMode::kReadWriteOncePod)) {
-    return {};
+Task<Result<void>> VolumeManager::admit_claim(PodPtr pod, corev1::Volume source,
+                                              Ptr<corev1::PersistentVolumeClaim> claim,
+                                              VolumePtr volume) {
+  const api::NamespacedName key = claim->key();
+  if (source.has_ephemeral() && api::controller_of(*claim).uid() != pod->uid()) {
+    co_return invalid("the pod does not own its ephemeral PVC " + key.to_string());
   }
-  if (exclusive_claims_.try_emplace(claim.uid(), pod.uid()).first->second == pod.uid()) return {};
-  return Error{Code::conflict,
-               "volume uses the ReadWriteOncePod access mode and is already in use by another pod"};
+  auto matching =
+      check_node_selector(&client_, options_.node_name, volume->spec().node_affinity().required());
+  const Result<void> matched = co_await std::move(matching);
+  if (!matched) co_return annotate(matched.error(), "NodeAffinity check failed");
+  constexpr auto kOnePod = corev1::PersistentVolumeAccessMode::kReadWriteOncePod;
+  const bool exclusive = claim->spec().access_modes().contains(kOnePod) ||
+                         volume->spec().access_modes().contains(kOnePod);
+  std::set<api::NamespacedName>& own = claims_in_use_[pod->uid()];
+  const auto uses_claim = [&](const auto& entry) { return entry.second.contains(key); };
+  if (exclusive && !own.contains(key) && std::ranges::any_of(claims_in_use_, uses_claim)) {
+    co_return Error{
+        Code::conflict,
+        "volume uses the ReadWriteOncePod access mode and is already in use by another pod"};
+  }
+  own.insert(key);
+  co_return Result<void>();
 }
 
 Task<Result<DiskUsage>> VolumeManager::measure(std::string uid, std::string path) {
@@ -156,10 +188,10 @@ Task<VolumeManager::UsageByPod> VolumeManager::usage(std::vector<PodPtr> pods) {
     claims.reserve(volumes.size());  // the tasks point into it
     for (const corev1::Volume volume : volumes) {
       const std::string claim = api::pvc_name(*pod, volume);
-      const std::string path = claim.empty() ? "" : path_of(*pod, volume);
-      if (path.empty()) continue;
+      const Result<ReadyVolume> ready = find_ready(pod->uid(), volume.name());
+      if (claim.empty() || !ready) continue;
       claims.push_back({volume.name(), claim, DiskUsage()});
-      measuring.spawn("measure volume", measure_into(pod->uid(), path, &claims.back().disk));
+      measuring.spawn("measure volume", measure_into(pod->uid(), ready->path, &claims.back().disk));
     }
   }
   co_await wait_for_all(&measuring);
@@ -169,41 +201,39 @@ Task<VolumeManager::UsageByPod> VolumeManager::usage(std::vector<PodPtr> pods) {
   co_return out;
 }
 
-Task<Result<std::string>> VolumeManager::set_up_local(PodPtr pod,
-                                                      Ptr<corev1::PersistentVolume> volume) {
+Task<Result<std::string>> VolumeManager::set_up_local(PodPtr pod, VolumePtr volume, CString path,
+                                                      bool read_only) {
   const auto spec = volume->spec();
   const std::string pod_path =
       volume_directory(root_, pod->uid(), VolumeType::local) + volume->name();
-  auto find = [path = spec.local().path()] { return find_disk(path); };
-  auto finding = isolated("find disk " + spec.local().path(), std::move(find));
+  auto find = [path] { return find_disk(path.str()); };
+  auto finding = isolated("find disk " + path.str(), std::move(find));
   SKIFF_CO_TRY(const std::string disk, co_await std::move(finding));
   if (!disk.empty()) {
     // Pods that use one disk share this call, so it is formatted once.
     std::string type = spec.local().fs_type();
     if (type.empty()) type = "ext4";
-    auto format = [disk, pod_path, type] {
-      return is_mounted(pod_path) ? Result<void>() : format_if_empty(disk, type);
+    auto format = [disk, pod_path, type, read_only] {
+      return is_mounted(pod_path) ? Result<void>() : format_if_empty(disk, type, read_only);
     };
     auto formatting = isolated("format " + disk, std::move(format));
     SKIFF_CO_CHECK(co_await std::move(formatting));
   }
-  auto mount = [pod, volume, disk, pod_path] {
-    return mount_local(*pod, volume->spec(), disk, pod_path);
+  auto mount = [pod, volume, path, disk, pod_path, read_only] {
+    return mount_local(*pod, volume->spec(), path.str(), disk, pod_path, read_only);
   };
   auto mounting = isolated(pod->uid() + " local " + volume->name(), std::move(mount));
   co_return co_await std::move(mounting);
 }
 
-Task<Result<void>> VolumeManager::set_up_claim(PodPtr pod, corev1::Volume pod_volume) {
+Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_claim(PodPtr pod,
+                                                                     corev1::Volume pod_volume,
+                                                                     const VolumeUse* use) {
   const client::Resource<corev1::PersistentVolumeClaim> claims(client_);
   const api::NamespacedName claim_key{pod->ns(), api::pvc_name(*pod, pod_volume)};
   SKIFF_CO_TRY(const auto claim, co_await claims.get(claim_key));
   // A pod that runs keeps its claim, and needs its other volumes refreshed.
-  const bool starting = pod->status().phase() != "Running";
-  if (starting && pod_volume.has_ephemeral() && api::controller_of(*claim).uid() != pod->uid()) {
-    co_return invalid("the pod does not own its ephemeral PVC " + claim_key.to_string());
-  }
-  if (starting && claim->deleting()) {
+  if (pod->status().phase() != "Running" && claim->deleting()) {
     co_return invalid("can't start pod because PVC " + claim_key.to_string() + " is being deleted");
   }
   const api::NamespacedName volume_key{"", claim->spec().volume_name()};
@@ -216,46 +246,67 @@ Task<Result<void>> VolumeManager::set_up_claim(PodPtr pod, corev1::Volume pod_vo
   if (spec.claim_ref().uid() != claim->uid()) {
     co_return invalid("volume " + volume->name() + " is bound to another PVC");
   }
-  SKIFF_CO_CHECK(check_volume_policy(security_level_, *volume, storage_dir_));
-  SKIFF_CO_CHECK(reserve_claim(*pod, *claim));
-  const std::string name = pod_volume.name();
+  SKIFF_CO_CHECK(check_volume_policy(options_.pod_security, *volume, options_.storage_dir));
+  const std::string& name = pod_volume.name();
+  const bool block = spec.volume_mode() == corev1::PersistentVolumeMode::kBlock;
+  if ((block ? use->mounts : use->devices).contains(name)) {
+    co_return invalid(fmt::format("volume {} has volumeMode {}, but is specified in {}", name,
+                                  block ? "Block" : "Filesystem",
+                                  block ? "volumeMounts" : "volumeDevices"));
+  }
+  const Result<ReadyVolume> known = find_ready(pod->uid(), name);
+  const bool refreshes = known && known->volume_uid == volume->uid();
+  if (!refreshes) SKIFF_CO_CHECK(co_await admit_claim(pod, pod_volume, claim, volume));
+  const bool read_only = only_reads(*pod, claim_key.name, spec);
+  ReadyVolume ready;
+  ready.requirement = Requirement::exists;
   if (spec.has_csi()) {
     if (csi_ == nullptr) co_return invalid("CSI is not available on this node");
-    SKIFF_CO_TRY(std::string target, co_await csi_->publish_claim(pod, pod_volume, claim, volume));
-    volume_paths_[pod->uid()][name].path = std::move(target);
-    co_return Result<void>();
+    SKIFF_CO_TRY(ready.path, co_await csi_->publish_claim(pod, claim, volume, read_only));
+  } else if (spec.has_nfs()) {
+    NfsShare share = nfs_share(spec.nfs(), spec.mount_options());
+    if (pod_volume.persistent_volume_claim().read_only()) share.options.emplace_back("ro");
+    auto mounting = set_up_nfs(pod, name, std::move(share));
+    SKIFF_CO_TRY(ready.path, co_await std::move(mounting));
+  } else if (spec.has_local() || spec.has_host_path()) {
+    SKIFF_CO_TRY(ready, co_await set_up_host_volume(pod, volume, read_only));
+  } else {
+    co_return unsupported_source(spec);
   }
-  if (spec.has_nfs()) {
-    auto mounting = set_up_nfs(pod, name, nfs_share(spec.nfs(), spec.mount_options()));
-    co_return co_await std::move(mounting);
+  // A refresh must not accept the empty directory that an unmounted disk leaves.
+  if (refreshes && known->requirement == Requirement::is_mount_point) {
+    ready.requirement = Requirement::is_mount_point;
   }
-  if (!spec.has_local() && !spec.has_host_path()) co_return unsupported_source(spec);
-  co_return co_await set_up_host_volume(pod, name, volume);
+  ready.read_only = read_only || pod_volume.persistent_volume_claim().read_only();
+  ready.block = block;
+  ready.volume_uid = volume->uid();
+  co_return ready;
 }
 
-Task<Result<void>> VolumeManager::set_up_host_volume(PodPtr pod, std::string name,
-                                                     Ptr<corev1::PersistentVolume> volume) {
+Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_host_volume(PodPtr pod,
+                                                                           VolumePtr volume,
+                                                                           bool read_only) {
   const auto spec = volume->spec();
   const bool local = spec.has_local();
-  const std::string path = wellknown::volume_path(spec);
+  SKIFF_CO_TRY(const CString path, host_volume_path(options_, *volume));
   const corev1::HostPathType type = spec.host_path().type();
   const bool block = spec.volume_mode() == corev1::PersistentVolumeMode::kBlock;
-  const bool provisioned =
-      volume->annotations()[kProvisionedBy] == wellknown::local_path::kProvisioner;
+  const bool provisioned = is_provisioned(*volume);
+  const std::string& owner = volume->labels()[wellknown::local_path::kNode];
+  const bool own = provisioned && owner == options_.node_name;
   // Directories of the built-in provisioner are made when a pod first needs them.
   const bool unused = provisioned && is_unused_volume(*volume);
-  if (unused && volume->annotations().contains(wellknown::local_path::kShared) &&
-      path != storage_dir_ + "/" + volume->name()) {
-    co_return unavailable("waiting for " + volume->labels()[wellknown::local_path::kNode] +
-                          " to create the directory of volume " + volume->name());
+  if (unused && !own) {
+    co_return unavailable(
+        fmt::format("waiting for {} to create the directory of volume {}", owner, volume->name()));
   }
   const bool creates = type == corev1::HostPathType::kDirectoryOrCreate || (!local && type.empty());
   const bool make = !block && (unused || creates);
-  auto work = [=, storage = storage_dir_]() -> Result<Requirement> {
-    if (provisioned && path == storage + "/" + volume->name())
-      SKIFF_CHECK(restore_volume(storage, *volume));
-    SKIFF_CHECK(ensure_path(path, make));
-    if (local && is_mounted(path)) return Requirement::is_mount_point;
+  auto work = [=, storage = options_.storage_dir]() -> Result<Requirement> {
+    if (own) SKIFF_CHECK(restore_volume(storage, *volume));
+    SKIFF_CHECK(ensure_path(path.str(), make));
+    if (!local && !provisioned) SKIFF_CHECK(ensure_host_path(volume->spec().host_path()));
+    if (local && is_mounted(path.str())) return Requirement::is_mount_point;
     return creates ? Requirement::none : Requirement::exists;
   };
   auto preparing = isolated("prepare " + volume->uid(), std::move(work));
@@ -264,17 +315,15 @@ Task<Result<void>> VolumeManager::set_up_host_volume(PodPtr pod, std::string nam
     const Result<void> marked = co_await mark_as_used(&client_, volume);
     // The volume of a running pod can appear unused in the cache of an agent that is offline.
     const bool is_running = pod->status().phase() == "Running";
-    if (!marked && !is_running) co_return marked;
+    if (!marked && !is_running) co_return marked.error();
   }
-  std::string host_path = path;
+  ReadyVolume ready{.path = path.str(), .requirement = requirement};
   if (local && !block) {  // a hostPath directory keeps its owner, as in upstream
-    SKIFF_CO_TRY(host_path, co_await set_up_local(pod, volume));
+    auto mounting = set_up_local(pod, volume, path, read_only);
+    SKIFF_CO_TRY(ready.path, co_await std::move(mounting));
+    ready.creates_sub_paths = !read_only;
   }
-  VolumePath& known = volume_paths_[pod->uid()][name];
-  // A refresh must not accept the empty directory that an unmounted disk leaves.
-  if (known.requirement != Requirement::is_mount_point) known.requirement = requirement;
-  known.path = std::move(host_path);
-  co_return Result<void>();
+  co_return ready;
 }
 
 }  // namespace skiff::kubelet

@@ -1,7 +1,5 @@
 #include "volumes/volumes.hpp"
 
-#include <fcntl.h>
-#include <linux/openat2.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -11,11 +9,14 @@
 #include <set>
 
 #include "common/pod.hpp"
+#include "common/pod_files.hpp"
 #include "common/token.hpp"
 #include "skiff/api/feature_gates.hpp"
+#include "skiff/api/helpers/claims.hpp"
 #include "skiff/api/views/authentication.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/linux/file_tree.hpp"
+#include "skiff/linux/mount_attributes.hpp"
 #include "skiff/linux/overlay.hpp"
 #include "skiff/linux/system.hpp"
 #include "skiff/runtime/state_space.hpp"
@@ -51,29 +52,19 @@ Result<void> remove_tree(const std::string& path) {
   return sys::remove_tree(path);
 }
 
-// Mounts the layers, lowest first, as one read-only directory.
+// Mounts the layers, lowest first, as one read-only directory. All pods share them, so nothing may
+// create a subPath or a mount point there.
 Result<void> mount_layers(const std::string& path, const std::vector<std::string>& layers) {
-  SKIFF_CHECK(make_directory(path, 0755, -1));
-  if (is_mounted(path)) return {};
-  return sys::mount_read_only_overlay(layers, path);
-}
-
-Result<std::string> read_inside(const std::string& root, const std::string& path) {
-  const int top = ::open(root.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC);
-  if (top < 0) return errno_error(errno, "open " + root);
-  // O_NONBLOCK, because opening a FIFO would block.
-  const int fd = sys::real_system().open_at(top, path.c_str(), O_RDONLY | O_NONBLOCK, 0,
-                                            RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS);
-  ::close(top);
-  if (fd < 0) return errno_error(-fd, "open " + path);
-  std::string out(kMaxEnvFile + 1, '\0');
-  const ssize_t n = ::read(fd, out.data(), out.size());
-  const int read_errno = errno;
-  ::close(fd);
-  if (n < 0) return errno_error(read_errno, "read " + path);
-  if (static_cast<std::size_t>(n) > kMaxEnvFile) return invalid(path + " is longer than 1 MiB");
-  out.resize(static_cast<std::size_t>(n));
-  return out;
+  if (!is_mounted(path)) {
+    SKIFF_CHECK(make_directory(path, 0755, -1));
+    if (layers.size() != 1) return sys::mount_read_only_overlay(layers, path);
+    if (::mount(layers[0].c_str(), path.c_str(), nullptr, MS_BIND, nullptr) != 0) {
+      return errno_error(errno, "failed to mount a layer on " + path);
+    }
+  }
+  const int status = sys::remount_read_only(sys::real_system(), path.c_str());
+  if (status < 0) return errno_error(-status, "failed to make " + path + " read-only");
+  return {};
 }
 
 // Of a volume for which is_from_api() is true.
@@ -146,127 +137,105 @@ struct VolumeManager::ObjectSource {
 };
 
 VolumeManager::VolumeManager(Env env, client::Client& client, ObjectCache& objects,
-                             std::string root, std::string memory)
-    : env_(env),
-      client_(client),
-      objects_(objects),
-      root_(std::move(root)),
-      memory_root_(memory.empty() ? root_ : std::move(memory)) {}
+                             const Options& options)
+    : env_(env), client_(client), objects_(objects), options_(options) {}
 
-const VolumeManager::VolumePath* VolumeManager::find_volume_path(const std::string& uid,
-                                                                 const std::string& volume) const {
-  const auto pod_paths = volume_paths_.find(uid);
-  if (pod_paths == volume_paths_.end()) return nullptr;
-  const auto it = pod_paths->second.find(volume);
-  return it == pod_paths->second.end() ? nullptr : &it->second;
+Result<VolumeManager::ReadyVolume> VolumeManager::find_ready(const std::string& uid,
+                                                             const std::string& volume) const {
+  const auto pod = ready_.find(uid);
+  if (pod != ready_.end() && pod->second.contains(volume)) return pod->second.at(volume);
+  return unavailable("volume " + volume + " is not set up yet");
 }
 
-std::string VolumeManager::path_of(corev1::Pod pod, corev1::Volume volume) const {
+VolumeManager::ReadyVolume VolumeManager::from_spec(corev1::Pod pod, corev1::Volume volume) const {
   const VolumeType type = volume_type(volume);
-  if (type == VolumeType::host_path) return volume.host_path().path();
-  if (type == VolumeType::claim || type == VolumeType::csi || type == VolumeType::unsupported) {
-    const VolumePath* claim = find_volume_path(pod.uid(), volume.name());
-    return claim != nullptr ? claim->path : "";
+  if (type == VolumeType::host_path) return {.path = volume.host_path().path()};
+  const std::string& root = is_in_memory(type) ? memory_root_ : root_;
+  return {.path = volume_directory(root, pod.uid(), type) + volume.name(),
+          .read_only = is_from_api(type)};
+}
+
+void VolumeManager::adopt(corev1::Pod pod) {
+  VolumeUse use;  // an ephemeral container may still be waiting for its volumes
+  use.add(pod.spec().init_containers());
+  use.add(pod.spec().containers());
+  for (const corev1::Volume volume : pod.spec().volumes()) {
+    if (!use.contains(volume.name())) continue;
+    const VolumeType type = volume_type(volume);
+    if (type == VolumeType::claim) {
+      claims_in_use_[pod.uid()].insert(api::NamespacedName{pod.ns(), api::pvc_name(pod, volume)});
+    } else if (is_from_api(type) || type == VolumeType::empty_dir ||
+               type == VolumeType::host_path) {
+      ready_[pod.uid()][volume.name()] = from_spec(pod, volume);
+    }
   }
-  if (const auto pod_paths = image_paths_.find(pod.uid()); pod_paths != image_paths_.end()) {
-    const auto it = pod_paths->second.find(volume.name());
-    if (it != pod_paths->second.end()) return it->second;
-  }
-  return volume_directory(is_in_memory(type) ? memory_root_ : root_, pod.uid(), type) +
-         volume.name();
 }
 
 Task<Result<void>> VolumeManager::set_up(PodPtr pod, EnvironmentSources sources) {
-  SKIFF_CO_CHECK(check_node_policy(security_level_, *pod));
+  SKIFF_CO_CHECK(check_node_policy(options_.pod_security, *pod));
   Result<void> result;
   Budget budget(kMaxProjectedBytes);  // of the volumes that come from the API
-  std::size_t ready = 0;
+  const VolumeUse use(*pod);
   const auto volumes = pod->spec().volumes();
   for (const corev1::Volume volume : volumes) {
     if (budget.exceeded()) break;
-    if (is_unused_storage(*pod, volume)) continue;
-    Result<void> done = co_await set_up_one(pod, volume, &sources, &budget);
-    ready += done ? 1U : 0U;
-    if (!done && result) {
+    // An image is pulled when a container needs it.
+    if (!use.contains(volume.name()) || volume_type(volume) == VolumeType::image) continue;
+    Result<ReadyVolume> done = co_await set_up_one(pod, volume, &use, &sources, &budget);
+    if (done) {
+      ready_[pod->uid()][volume.name()] = std::move(*done);
+    } else if (result) {
       result =
           annotate(done.error(), "MountVolume.SetUp failed for volume \"" + volume.name() + "\" ");
     }
   }
-  set_up_counts_[pod->uid()] = ready;
   co_return result;
 }
 
 std::size_t VolumeManager::count_set_up(const std::string& uid) const {
-  const auto it = set_up_counts_.find(uid);
-  return it == set_up_counts_.end() ? 0 : it->second;
+  const auto it = ready_.find(uid);
+  return it == ready_.end() ? 0 : it->second.size();
 }
 
-Task<Result<void>> VolumeManager::prepare_mounts(PodPtr pod, runtime::ContainerConfig* container) {
-  std::set<std::string> volumes;
-  std::vector<VolumePath> claims;
-  std::vector<corev1::HostPathVolumeSource> host_paths;
-  for (const corev1::Volume volume : pod->spec().volumes()) {
-    const std::string path = path_of(*pod, volume);
-    if (is_from_api(volume_type(volume))) volumes.insert(path);
-    if (std::ranges::count(container->mounts, path, &runtime::Mount::host_path) == 0) continue;
-    if (volume.has_host_path()) host_paths.push_back(volume.host_path());
-    if (const VolumePath* claim = find_volume_path(pod->uid(), volume.name())) {
-      if (claim->requirement != Requirement::none) claims.push_back(*claim);
-    }
-  }
-  // `pod` keeps the views valid.
-  auto prepare = [pod, volumes, claims, host_paths, mounts = container->mounts,
-                  rootfs = container->rootfs]() -> Result<std::vector<runtime::Mount>> {
-    for (const auto source : host_paths) SKIFF_CHECK(ensure_host_path(source));
-    for (const auto& [path, requirement] : claims) {
-      const std::string failure = "failed to open the volume " + path;
-      if (::access(path.c_str(), F_OK) != 0) return errno_error(errno, failure);
-      if (requirement == Requirement::is_mount_point && !is_mounted(path)) {
-        return invalid(failure + ": its file system is no longer mounted; mount it again");
-      }
-    }
-    runtime::ContainerConfig config;
-    config.mounts = mounts;
-    config.rootfs = rootfs;
-    SKIFF_CHECK(prepare_nested_mounts(volumes, config));
-    return std::move(config.mounts);
-  };
-  auto preparing = isolated(pod->uid() + " mount points " + container->name, std::move(prepare));
-  SKIFF_CO_TRY(container->mounts, co_await std::move(preparing));
-  co_return Result<void>();
-}
-
-Task<Result<void>> VolumeManager::set_up_one(PodPtr pod, corev1::Volume volume,
-                                             const EnvironmentSources* sources, Budget* budget) {
+Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_one(
+    PodPtr pod, corev1::Volume volume, const VolumeUse* use, const EnvironmentSources* sources,
+    Budget* budget) {
   const VolumeType type = volume_type(volume);
-  if (is_from_api(type)) co_return co_await set_up_from_api(pod, volume, sources, budget);
-  if (type == VolumeType::claim) co_return co_await set_up_claim(pod, volume);
-  if (type == VolumeType::image) co_return Result<void>();  // pulled when a container needs it
+  if (type == VolumeType::unsupported) co_return unsupported_source(volume);
+  if (type == VolumeType::claim) co_return co_await set_up_claim(pod, volume, use);
+  ReadyVolume ready;
+  ready.requirement = Requirement::exists;
+  ready.read_only = volume.csi().read_only() || volume.nfs().read_only();
+  if (type == VolumeType::csi) {
+    if (csi_ == nullptr) co_return invalid("CSI is not available on this node");
+    SKIFF_CO_TRY(ready.path, co_await csi_->publish_inline(pod, volume));
+    co_return ready;
+  }
+  if (type == VolumeType::nfs) {
+    auto mounting = set_up_nfs(pod, volume.name(),
+                               nfs_share(volume.nfs(), api::absent<api::ListView<std::string>>()));
+    SKIFF_CO_TRY(ready.path, co_await std::move(mounting));
+    co_return ready;
+  }
+  ready = from_spec(*pod, volume);
   if (type == VolumeType::empty_dir) {
     // A container can mount a file system there.
-    const std::string path = path_of(*pod, volume);
-    auto make = [path, pod, volume] { return make_empty_dir(path, *pod, volume.empty_dir()); };
-    auto making = isolated(pod->uid() + " emptyDir " + path, std::move(make));
-    co_return co_await std::move(making);
-  }
-  if (type == VolumeType::host_path) {
+    auto make = [path = ready.path, pod, volume] {
+      return make_empty_dir(path, *pod, volume.empty_dir());
+    };
+    auto making = isolated(pod->uid() + " emptyDir " + ready.path, std::move(make));
+    SKIFF_CO_CHECK(co_await std::move(making));
+  } else if (type == VolumeType::host_path) {
     const auto source = volume.host_path();
     // `pod` keeps the view valid.
     auto check = [pod, source] { return ensure_host_path(source); };
     auto checking =
         isolated("hostPath " + source.type().str() + " " + source.path(), std::move(check));
-    co_return co_await std::move(checking);
+    SKIFF_CO_CHECK(co_await std::move(checking));
+  } else {
+    SKIFF_CO_CHECK(co_await set_up_from_api(pod, volume, sources, budget));
   }
-  if (type == VolumeType::csi) {
-    if (csi_ == nullptr) co_return invalid("CSI is not available on this node");
-    SKIFF_CO_TRY(std::string target, co_await csi_->publish_inline(pod, volume));
-    volume_paths_[pod->uid()][volume.name()].path = std::move(target);
-    co_return Result<void>();
-  }
-  if (type != VolumeType::nfs) co_return unsupported_source(volume);
-  auto mounting = set_up_nfs(pod, volume.name(),
-                             nfs_share(volume.nfs(), api::absent<api::ListView<std::string>>()));
-  co_return co_await std::move(mounting);
+  co_return ready;
 }
 
 Task<Result<void>> VolumeManager::set_up_from_api(PodPtr pod, corev1::Volume volume,
@@ -300,7 +269,7 @@ Task<Result<void>> VolumeManager::set_up_from_api(PodPtr pod, corev1::Volume vol
   const std::uint64_t bytes = tmpfs_bytes(content.files);
   std::optional<runtime::StateUsage> usage;
   if (is_in_memory(type)) usage = state_usage(*pod, volume.name());
-  auto write = [path = path_of(*pod, volume), files = std::move(content.files),
+  auto write = [path = from_spec(*pod, volume).path, files = std::move(content.files),
                 group = fs_group_of(*pod), usage,
                 top = (is_in_memory(type) ? memory_root_ : root_) + "/pods/" + pod->uid(),
                 visible = volume_directory(root_, pod->uid(), type)]() -> Result<void> {
@@ -479,36 +448,35 @@ Error VolumeManager::unsupported_source(api::View source) {
                  " have no built-in support; install a CSI driver for them");
 }
 
-Task<Result<void>> VolumeManager::set_up_nfs(PodPtr pod, std::string volume, NfsShare share) {
+Task<Result<std::string>> VolumeManager::set_up_nfs(PodPtr pod, std::string volume,
+                                                    NfsShare share) {
   const std::string path = volume_directory(root_, pod->uid(), VolumeType::nfs) + volume;
   auto mount = [share, path] { return mount_nfs(share, path); };
   auto mounting = isolated(pod->uid() + " nfs " + volume, std::move(mount));
   SKIFF_CO_CHECK(co_await std::move(mounting));
-  volume_paths_[pod->uid()][volume].path = path;
-  co_return Result<void>();
+  co_return path;
 }
 
 Task<Result<void>> VolumeManager::mount_image(PodPtr pod, std::string volume, std::string image,
                                               std::vector<std::string> layers) {
-  if (layers.size() == 1) {
-    image_paths_[pod->uid()][volume] = layers.front();
-    co_return Result<void>();
-  }
   // The path includes the image's ID, because a container that starts later may get a newer image.
   const std::string path =
       pod_directory(pod->uid()) + "/volumes/image/" + volume + "." + image.substr(image.size() / 2);
-  image_paths_[pod->uid()][volume] = path;
   auto mount = [path, layers = std::move(layers)] { return mount_layers(path, layers); };
-  co_return co_await env_.blocking->run(std::move(mount));
+  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(mount)));
+  ready_[pod->uid()][volume] = {.path = path, .read_only = true};
+  co_return Result<void>();
 }
 
 Task<Result<std::string>> VolumeManager::read_file(PodPtr pod, std::string volume,
                                                    std::string path) {
-  const corev1::Volume found = find_named(pod->spec().volumes(), volume);
-  if (!found.is_set()) co_return invalid("volume " + volume + " not found");
-  auto read = [root = path_of(*pod, found), path] { return read_inside(root, path); };
+  const Result<ReadyVolume> found = find_ready(pod->uid(), volume);
+  if (!found) co_return Error{Code::not_found, "no container has mounted volume " + volume};
+  auto read = [root = found->path, path] { return read_pod_file(root, path, kMaxEnvFile + 1); };
   auto reading = isolated("read " + pod->uid() + "/" + volume + "/" + path, std::move(read));
-  co_return co_await std::move(reading);
+  SKIFF_CO_TRY(std::string text, co_await std::move(reading));
+  if (text.size() > kMaxEnvFile) co_return invalid(path + " is longer than 1 MiB");
+  co_return text;
 }
 
 TimePoint VolumeManager::next_renewal(const std::string& uid) const {
@@ -531,11 +499,9 @@ bool VolumeManager::clock_jumped(const std::string& uid) const {
 void VolumeManager::forget(const std::string& uid) {
   tokens_.erase(uid);
   certificates_.forget(uid);
-  image_paths_.erase(uid);
-  volume_paths_.erase(uid);
-  set_up_counts_.erase(uid);
+  ready_.erase(uid);
   in_memory_.erase(uid);
-  std::erase_if(exclusive_claims_, [&](const auto& entry) { return entry.second == uid; });
+  claims_in_use_.erase(uid);
   objects_.release(uid);
 }
 

@@ -24,11 +24,14 @@
 #include "common/pod.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/budget.hpp"
+#include "skiff/base/c_string.hpp"
 #include "skiff/base/isolated_calls.hpp"
 #include "skiff/base/keyed_mutex.hpp"
+#include "skiff/kubelet/kubelet.hpp"
 #include "skiff/runtime/runtime.hpp"
 #include "skiff/runtime/state_space.hpp"
 #include "spec/environment.hpp"
+#include "volumes/layout.hpp"
 #include "volumes/nfs_volume.hpp"
 #include "volumes/pod_certificates.hpp"
 
@@ -53,19 +56,18 @@ inline constexpr Duration kVolumeResultRetention = 1min;  // longer than any bac
 
 class VolumeManager {
  public:
-  // `memory` may be empty: then everything is under `root`.
-  VolumeManager(Env env, client::Client& client, ObjectCache& objects, std::string root,
-                std::string memory);
+  // `options` outlives this object.
+  VolumeManager(Env env, client::Client& client, ObjectCache& objects, const Options& options);
   // Sets the CSI volume manager, which must outlive this object. Without it, CSI volumes are
   // unavailable.
   void set_csi(CsiVolumes* csi) { csi_ = csi; }
-  // Sets the directory of local-path volumes, which enables restoring deleted ones.
-  void set_storage_dir(std::string directory) { storage_dir_ = std::move(directory); }
-  // Makes set_up() refuse what `level` does not allow.
-  void set_security_level(SecurityLevel level) { security_level_ = level; }
 
-  // Makes or refreshes every volume of the pod; idempotent. A volume that fails does not keep the
-  // others from being refreshed. Returns the first error, worded for a FailedMount event.
+  // Records what an earlier kubelet has set up for a pod that still runs. Call it before any
+  // set_up(), so that no other pod takes the pod's ReadWriteOncePod claims.
+  void adopt(corev1::Pod pod);
+  // Makes or refreshes the volumes that the pod's containers use; idempotent. A volume that fails
+  // does not keep the others from being refreshed. Returns the first error, worded for a
+  // FailedMount event.
   Task<Result<void>> set_up(PodPtr pod, EnvironmentSources sources);
   // Unmounts the pod's volumes and removes its directory. Succeeds if there is none.
   Task<Result<void>> tear_down(std::string uid);
@@ -76,10 +78,11 @@ class VolumeManager {
   // that start from now on.
   Task<Result<void>> mount_image(PodPtr pod, std::string volume, std::string image,
                                  std::vector<std::string> layers);
-  // Reads a file of at most 1 MiB from one of the pod's volumes. Symlinks cannot escape the volume.
+  // Reads a file of at most 1 MiB from one of the pod's volumes, as read_pod_file() does.
   Task<Result<std::string>> read_file(PodPtr pod, std::string volume, std::string path);
 
-  // The container's mounts of these volumes. Fails with invalid for a malformed subPath.
+  // The container's mounts of these volumes. Fails with invalid for a malformed subPath, and
+  // with unavailable until they are set up.
   Result<std::vector<runtime::Mount>> mounts(corev1::Pod pod, corev1::Container container,
                                              const Environment& environment) const;
   // While the lock is held, set_up() does not replace the pod's files. An update removes the
@@ -93,7 +96,7 @@ class VolumeManager {
   Result<std::vector<runtime::Device>> devices(corev1::Pod pod, corev1::Container container) const;
   // Returns true if the pod still has CSI volumes to unpublish.
   bool has_csi_volumes(const std::string& uid) const;
-  // Returns how many of the pod's volumes the latest set_up() succeeded for.
+  // Returns how many of the pod's volumes are set up.
   std::size_t count_set_up(const std::string& uid) const;
   struct ClaimUsage {
     std::string volume;  // its name in the pod
@@ -117,10 +120,16 @@ class VolumeManager {
  private:
   // What must hold for the path of a volume when a container starts.
   enum class Requirement : std::uint8_t { none, exists, is_mount_point };
-  struct VolumePath {
+  // A volume that is set up, with all that limits its use by containers.
+  struct ReadyVolume {
     std::string path;
-    Requirement requirement = Requirement::exists;
+    Requirement requirement = Requirement::none;
+    bool read_only = false;
+    bool block = false;             // `path` is a device for volumeDevices
+    bool creates_sub_paths = true;  // false if not even the kubelet may write to `path`
+    std::string volume_uid;         // of its PersistentVolume
   };
+  using VolumePtr = Ptr<corev1::PersistentVolume>;
   struct Token {
     std::string token;
     TimePoint renew_at;
@@ -128,17 +137,20 @@ class VolumeManager {
     int failures = 0;         // consecutive failed renewals
   };
 
-  // The path of a PVC, CSI or NFS volume. Null for other volumes, and before the set-up.
-  const VolumePath* find_volume_path(const std::string& uid, const std::string& volume) const;
-  // Empty for a PVC or CSI volume that has not been set up since the kubelet started.
-  std::string path_of(corev1::Pod pod, corev1::Volume volume) const;
+  // Fails with unavailable before the set-up.
+  Result<ReadyVolume> find_ready(const std::string& uid, const std::string& volume) const;
+  // For the types that the pod's spec describes fully: hostPath, emptyDir and those from the API.
+  ReadyVolume from_spec(corev1::Pod pod, corev1::Volume volume) const;
   // Sets up the PersistentVolume that the volume's claim is bound to (persistent_volumes.cpp).
-  Task<Result<void>> set_up_claim(PodPtr pod, corev1::Volume volume);
-  // The same for a PersistentVolume of the type `local` or `hostPath`.
-  Task<Result<void>> set_up_host_volume(PodPtr pod, std::string name,
-                                        Ptr<corev1::PersistentVolume> volume);
+  Task<Result<ReadyVolume>> set_up_claim(PodPtr pod, corev1::Volume volume, const VolumeUse* use);
+  // Checks what the scheduler would have checked, and records the pod as a user of the claim.
+  Task<Result<void>> admit_claim(PodPtr pod, corev1::Volume source,
+                                 Ptr<corev1::PersistentVolumeClaim> claim, VolumePtr volume);
+  // Sets up a PersistentVolume of the type `local` or `hostPath`.
+  Task<Result<ReadyVolume>> set_up_host_volume(PodPtr pod, VolumePtr volume, bool read_only);
   // Mounts a volume of the type `local`, formatting an empty disk first. Returns its directory.
-  Task<Result<std::string>> set_up_local(PodPtr pod, Ptr<corev1::PersistentVolume> volume);
+  Task<Result<std::string>> set_up_local(PodPtr pod, VolumePtr volume, CString path,
+                                         bool read_only);
   Task<Result<DiskUsage>> measure(std::string uid, std::string path);
   Task<void> measure_into(std::string uid, std::string path, DiskUsage* out);
   // Runs `function` on a thread of its own. Calls that change a pod's directory have a `key` that
@@ -147,14 +159,13 @@ class VolumeManager {
   auto isolated(std::string key, F function) {
     return calls_.run(std::move(key), kVolumeCallTimeout, std::move(function));
   }
-  Result<void> reserve_claim(corev1::Pod pod, corev1::PersistentVolumeClaim claim);
   struct Content;  // the files of one volume, charged to the budget of the pod
   struct ObjectSource;
   static Error unsupported_source(api::View source);
   // The views that the following functions take are parts of `pod`.
-  Task<Result<void>> set_up_nfs(PodPtr pod, std::string volume, NfsShare share);
-  Task<Result<void>> set_up_one(PodPtr pod, corev1::Volume volume,
-                                const EnvironmentSources* sources, Budget* budget);
+  Task<Result<std::string>> set_up_nfs(PodPtr pod, std::string volume, NfsShare share);
+  Task<Result<ReadyVolume>> set_up_one(PodPtr pod, corev1::Volume volume, const VolumeUse* use,
+                                       const EnvironmentSources* sources, Budget* budget);
   // What the volumes other than `volume` hold in the state directory.
   runtime::StateUsage state_usage(corev1::Pod pod, const std::string& volume) const;
   Task<Result<void>> set_up_from_api(PodPtr pod, corev1::Volume volume,
@@ -175,28 +186,25 @@ class VolumeManager {
   client::Client& client_;
   PodCertificates certificates_{env_, client_};
   ObjectCache& objects_;
-  std::string root_;
-  std::string memory_root_;
-  std::string storage_dir_;
-  SecurityLevel security_level_ = SecurityLevel::privileged;
+  const Options& options_;
+  const std::string root_ = options_.root_dir;
+  const std::string memory_root_ = options_.memory_dir.empty() ? root_ : options_.memory_dir;
   CsiVolumes* csi_ = nullptr;
-  std::map<std::string, std::string>
-      exclusive_claims_;                              // UID of a ReadWriteOncePod claim -> pod UID
-  std::map<std::string, std::size_t> set_up_counts_;  // by pod UID
+  std::map<std::string, std::set<api::NamespacedName>> claims_in_use_;  // by pod UID
   struct InMemory {
     std::string ns;
     std::map<std::string, std::uint64_t> bytes;  // by volume
   };
-  std::map<std::string, InMemory> in_memory_;                   // by pod UID
-  KeyedMutex pod_locks_{env_.executor};                         // by pod UID
-  std::map<std::string, std::map<std::string, Token>> tokens_;  // by pod UID, then by request
-  // pod uid -> image volume -> directory
-  std::map<std::string, std::map<std::string, std::string>> image_paths_;
-  // pod uid -> volume -> host path, for PVC, CSI and NFS volumes
-  std::map<std::string, std::map<std::string, VolumePath>> volume_paths_;
+  std::map<std::string, InMemory> in_memory_;                        // by pod UID
+  KeyedMutex pod_locks_{env_.executor};                              // by pod UID
+  std::map<std::string, std::map<std::string, Token>> tokens_;       // by pod UID, then by request
+  std::map<std::string, std::map<std::string, ReadyVolume>> ready_;  // by pod UID, then by name
   IsolatedCalls calls_{env_, kVolumeResultRetention};
 };
 
+// Creates or overwrites a file. Fails instead of waiting if a container holds a lease on it. A
+// `group` other than -1 gets read access. Blocks.
+Result<void> write_in_place(const std::string& path, const VolumeFile& file, std::int64_t group);
 // Writes `files` below `directory` as described above; nothing happens when they are there already.
 // Pass `usage` if the directory is in the state directory. Blocks.
 Result<void> write_atomically(const std::string& directory, const VolumeFiles& files,

@@ -411,6 +411,17 @@ def a_privileged_container_gets_its_block_volume():
     cluster.kubectl("delete", "pod", "privileged")
 
 
+def a_read_only_volume_is_read_only_for_every_pod():
+    source, claim = volume("fixed", "vol-fixed")
+    source["spec"]["csi"]["readOnly"] = True
+    volumes = [{"name": "d", "persistentVolumeClaim": {"claimName": "fixed"}}]
+    apply(source, claim, pod("reader", volumes, {"volumeMounts": [{"name": "d", "mountPath": "/d"}]}))
+    ready("reader")
+    refusal = cluster.kubectl("exec", "reader", "--", "sh", "-c", "echo x > /d/file", ok=False).stderr
+    check("Read-only" in refusal, refusal)
+    cluster.kubectl("delete", "pod", "reader")
+
+
 def volumes_survive_and_are_released():
     cluster.kill()
     cluster.start()
@@ -497,6 +508,7 @@ STEPS = [
     a_failed_expansion_is_reported_on_the_claim,
     blocks_and_inline_volumes,
     a_privileged_container_gets_its_block_volume,
+    a_read_only_volume_is_read_only_for_every_pod,
     volumes_survive_and_are_released,
     unfinished_attachments_are_removed,
     a_driver_returns_an_error,

@@ -30,7 +30,6 @@ TEST_CASE("node policy: names that would leave their directory") {
 TEST_CASE("node policy: every step checks the pod that it is given") {
   builders::Node node(std::string("{") + kPlainContainer + "}");
   node.options.pod_security = SecurityLevel::baseline;
-  node.volumes.set_security_level(SecurityLevel::baseline);
   const std::string outside = node.directory.path + "/outside";
   const auto refusals = [&](const std::string& fields) {
     const std::string mount = fields.starts_with("volumes") ? ", " + builders::kMountV : "";
