@@ -25,14 +25,13 @@ void NodeProblems::add(Problem problem) {
 
 api::Value NodeProblems::current() const {
   api::Value out = api::Value::array();
-  const std::string prefix = "node " + node_name_ + ": ";
   for (const auto& source : sources_) {
     Problem problem = source();
-    if (!problem.what.empty()) out.push_back(problem_value(prefix + problem.what, problem.advice));
+    if (!problem.what.empty()) out.push_back(problem_value(problem.what, problem.advice));
   }
   if (!overlap_.empty()) {
     out.push_back(problem_value(
-        prefix + "the address " + overlap_ + " is in the cluster's pod or Service CIDR",
+        "the address " + overlap_ + " is in the cluster's pod or Service CIDR",
         "move that interface to another network; traffic to it may go to pods instead"));
   }
   return out;
@@ -75,7 +74,10 @@ Task<void> NodeProblems::run() {
 void NodeProblems::append_unpublished(api::Value& warnings) const {
   if (nodes_ && (!node_expected_ || nodes_->get("", node_name_))) return;
   const api::Value problems = current();
-  for (const api::Value& problem : problems.items()) warnings.push_back(problem);
+  for (const api::Value& problem : problems.items()) {
+    warnings.push_back(problem_value("node " + node_name_ + ": " + problem["what"].as_string(),
+                                     problem["advice"].as_string()));
+  }
   if (!nodes_) return;
   warnings.push_back(problem_value(
       "node " + node_name_ + " is not registered, so no pods run on it",

@@ -4,6 +4,7 @@
 #include <tuple>
 
 #include "skiff/base/text.hpp"
+#include "skiff/wellknown/node_metadata.hpp"
 
 namespace skiff::network {
 namespace {
@@ -228,6 +229,7 @@ std::vector<Peer> peers_of(std::span<const api::Ptr<Node>> nodes, const RouteOpt
 }
 
 AddressMap aliases_of_server(Node node, const std::vector<IpAddress>& server_addresses) {
+  if (!wellknown::is_server_node(node)) return {};
   std::vector<IpAddress> addresses = addresses_of_type(node, "InternalIP");
   std::ranges::copy(addresses_of_type(node, "ExternalIP"), std::back_inserter(addresses));
   std::optional<IpAddress> reached = joined_address(node, server_addresses);

@@ -1,5 +1,6 @@
 #include "skiff/wellknown/upstream_nodes.hpp"
 
+#include "skiff/wellknown/node_metadata.hpp"
 #include "skiff/wellknown/simulated_node.hpp"
 
 namespace skiff::wellknown {
@@ -18,8 +19,7 @@ bool runs_upstream_kubelet(api::corev1::Node node) {
 
 std::vector<std::string> cluster_dns_addresses(api::corev1::Node node) {
   std::vector<std::string> out;
-  const bool is_server = node.labels().contains("node-role.kubernetes.io/control-plane");
-  if (!is_server || !runs_skiff(node) || is_simulated(node.json())) return out;
+  if (!is_server_node(node) || !runs_skiff(node) || is_simulated(node.json())) return out;
   for (const api::corev1::NodeAddress entry : node.status().addresses()) {
     const bool loopback = entry.address().starts_with("127.") || entry.address() == "::1";
     if (entry.type() == "InternalIP" && !loopback) out.push_back(entry.address());

@@ -28,13 +28,14 @@
 #include "skiff/client/informer.hpp"
 #include "skiff/linux/ranges.hpp"
 #include "skiff/network/underlay.hpp"
+#include "skiff/wellknown/node_metadata.hpp"
 
 namespace skiff::network {
 
 inline constexpr std::uint8_t kRouteProtocol = 83;
 inline constexpr std::uint16_t kVxlanPort = 8472;  // the default of Linux and flannel
 inline constexpr std::uint16_t kWireGuardPort = 51820;
-inline constexpr const char* kKeyAnnotation = "skiff.io/wireguard-key";  // of Nodes; base64
+inline constexpr const char* kKeyAnnotation = wellknown::kWireGuardKey;
 // Of Nodes; comma-separated.
 inline constexpr const char* kOtherAddressesAnnotation = "skiff.io/other-addresses";
 

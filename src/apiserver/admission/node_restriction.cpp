@@ -10,7 +10,9 @@
 #include "skiff/api/views/certificates.hpp"
 #include "skiff/api/views/resource.hpp"
 #include "skiff/api/views/storage.hpp"
+#include "skiff/base/text.hpp"
 #include "skiff/wellknown/local_path.hpp"
+#include "skiff/wellknown/node_metadata.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -61,6 +63,23 @@ Result<void> admit_labels(const AdmissionRequest& r, bool is_server_node) {
       if (is_server_node && name == kServerRole) continue;
       return forbidden(r, "a node may not change its label " + name);
     }
+  }
+  return {};
+}
+
+// WireGuard has one endpoint for each key, so a copied key would redirect its owner's traffic.
+Result<void> admit_wireguard_key(store::Store& store, const AdmissionRequest& r) {
+  const auto key_of = [](const Value* node) {
+    const auto key = base64_decode(api::object_meta(node).annotations()[wellknown::kWireGuardKey]);
+    return key ? *key : std::string();
+  };
+  const std::string key = key_of(r.object);
+  if (key.empty() || key == key_of(r.old)) return {};
+  SKIFF_TRY(const auto nodes, store.range(store::Range::prefix("/core/nodes/")));
+  for (const store::ItemPtr& item : nodes.items) {
+    const api::ObjectPtr other = registry::object_of(item);
+    if (key_of(&other->root()) != key) continue;
+    return forbidden(r, "a node may not use the WireGuard key of node " + other->name());
   }
   return {};
 }
@@ -310,7 +329,10 @@ Result<void> NodeAuthorizer::check_write(store::Store& store, AccessChecks& chec
                                          const std::string& node, const AdmissionRequest& r,
                                          bool is_server_node) {
   const api::Resource& resource = *r.resource;
-  if (resource.is("", "nodes")) return admit_node(node, r, is_server_node);
+  if (resource.is("", "nodes")) {
+    SKIFF_CHECK(admit_node(node, r, is_server_node));
+    return admit_wireguard_key(store, r);
+  }
   if (resource.is("", "pods")) return admit_pod(node, r);
   if (resource.group.empty() && resource.plural.starts_with("persistentvolume"))
     return admit_storage(r);

@@ -153,15 +153,16 @@ class LoadBalancerController final : public LoopController {
             "the built-in load balancer uses the addresses of all nodes, and ignores " +
                 join(ignored, ", "));
     }
+    const std::string host = forwarding_host(nodes);
     const auto conflicts = conflicts_on_nodes(service);
     if (!conflicts.empty()) {
       const auto& [node, conflict_on_node] = *conflicts.begin();
       event(service, "Warning", "PortNotAvailable",
             "no address for this load balancer on " + node + ": port " + conflict_on_node);
-      if (is_forwarded(*nodes_.get("", node))) return {};
+      if (!host.empty()) return {};
       std::erase_if(nodes, [&](const auto& n) { return conflicts.contains(n->name()); });
     }
-    return balancer_status(service, nodes, with_endpoints);
+    return balancer_status(service, nodes, with_endpoints, host);
   }
 
   CachedResource<corev1::Service> services_;

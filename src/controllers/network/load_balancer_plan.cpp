@@ -3,6 +3,7 @@
 #include "network/endpoint_plan.hpp"
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/wellknown/forwarded_ports.hpp"
+#include "skiff/wellknown/node_metadata.hpp"
 #include "skiff/wellknown/reserved_ports.hpp"
 
 namespace skiff::controllers {
@@ -35,8 +36,12 @@ std::string port_key(corev1::ServicePort port) {
 
 // Only the server's node counts: other nodes can write their own annotations.
 std::string_view forwarded_ports(corev1::Node node) {
-  if (!node.labels().contains("node-role.kubernetes.io/control-plane")) return "";
+  if (!wellknown::is_server_node(node)) return "";
   return node.annotations()[wellknown::kForwardedPorts];
+}
+
+std::string forwarded_from(corev1::Node node) {
+  return wellknown::is_server_node(node) ? node.labels()[wellknown::kForwardedFrom] : "";
 }
 
 }  // namespace
@@ -88,7 +93,12 @@ std::string builtin_conflict(const PortNames& ports, corev1::Node node) {
   return "";
 }
 
-bool is_forwarded(corev1::Node node) { return !node.labels()[wellknown::kForwardedFrom].empty(); }
+std::string forwarding_host(std::span<const Ptr<corev1::Node>> nodes) {
+  for (const auto& node : nodes) {
+    if (std::string host = forwarded_from(*node); !host.empty()) return host;
+  }
+  return "";
+}
 
 bool is_older(corev1::Service a, corev1::Service b) {
   return std::tie(a.metadata().creation_timestamp(), a.uid()) <
@@ -110,21 +120,19 @@ bool affects_balancer_addresses(corev1::Node previous, corev1::Node current) {
   if (has_k3s_label(previous) != has_k3s_label(current)) return true;  // for the warning
   if (forwarded_ports(previous) != forwarded_ports(current)) return true;
   if (accepts_traffic(previous) != accepts_traffic(current)) return true;
-  return accepts_traffic(current) &&
-         (previous.status().addresses() != current.status().addresses() ||
-          previous.labels()[wellknown::kForwardedFrom] !=
-              current.labels()[wellknown::kForwardedFrom]);
+  if (forwarded_from(previous) != forwarded_from(current)) return true;
+  return accepts_traffic(current) && previous.status().addresses() != current.status().addresses();
 }
 
 Document<corev1::LoadBalancerStatus> balancer_status(corev1::Service service,
                                                      std::span<const Ptr<corev1::Node>> nodes,
-                                                     const std::set<std::string>& with_endpoints) {
+                                                     const std::set<std::string>& with_endpoints,
+                                                     const std::string& host) {
   using corev1::LoadBalancerIPMode;
   Document<corev1::LoadBalancerStatus> status;
   const auto ingress = status.edit().ingress();
-  for (const auto& node : nodes) {
-    const std::string& host = node->labels()[wellknown::kForwardedFrom];
-    if (host.empty() || !accepts_traffic(*node)) continue;
+  if (!host.empty() &&
+      std::ranges::any_of(nodes, [](const auto& n) { return accepts_traffic(*n); })) {
     std::vector<ExposedPort> ports;
     for (const corev1::ServicePort port : service.spec().ports()) {
       ports.push_back({port_key(port), port.protocol().str(), port.port()});

@@ -29,8 +29,9 @@ std::vector<std::string> balancer_ports(corev1::Service service);
 std::map<std::string, std::string> builtin_ports(corev1::Node node);
 // Describes one of `ports` that is among them, or returns "".
 std::string builtin_conflict(const PortNames& ports, corev1::Node node);
-// Whether the node is one of a local cluster, whose nodes share the ports of their host.
-bool is_forwarded(corev1::Node node);
+// The address of the host whose ports the nodes of a local cluster share, according to the server's
+// node; "" in other clusters.
+std::string forwarding_host(std::span<const Ptr<corev1::Node>> nodes);
 
 // Returns true if `a` is older than `b` and so wins a port conflict.
 bool is_older(corev1::Service a, corev1::Service b);
@@ -49,8 +50,10 @@ void set_forwarded_ports(Editor<corev1::LoadBalancerIngress> entry,
                          std::span<const Ptr<corev1::Node>> nodes);
 
 // status.loadBalancer. Under externalTrafficPolicy Local only nodes in `with_endpoints` count.
+// `host` is the forwarding_host().
 Document<corev1::LoadBalancerStatus> balancer_status(corev1::Service service,
                                                      std::span<const Ptr<corev1::Node>> nodes,
-                                                     const std::set<std::string>& with_endpoints);
+                                                     const std::set<std::string>& with_endpoints,
+                                                     const std::string& host = "");
 
 }  // namespace skiff::controllers

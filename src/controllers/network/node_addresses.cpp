@@ -16,7 +16,8 @@ Document<corev1::LoadBalancerStatus> node_addresses(
   std::erase_if(serving, [&](const auto& node) {
     return wellknown::runs_upstream_kubelet(*node) || (serves && !serves(*node));
   });
-  Document<corev1::LoadBalancerStatus> status = balancer_status(*dual_stack, serving, {});
+  Document<corev1::LoadBalancerStatus> status =
+      balancer_status(*dual_stack, serving, {}, forwarding_host(all));
   for (const auto entry : status.edit().ingress().items()) {
     if (entry.view().ip_mode() == corev1::LoadBalancerIPMode::kProxy) {
       set_forwarded_ports(entry, ports, all);

@@ -122,6 +122,8 @@ class AttachDetachController final : public LoopController {
         const Ptr<Pvc> claim = claims_.get(pod->ns(), claim_name);
         if (!claim || !mounts_pvc(*pod, *claim)) continue;
         const auto volume = volumes_.get("", claim->spec().volume_name());
+        // A claim can name any volume, and its pod any node.
+        if (volume->spec().claim_ref().uid() != claim->uid()) continue;
         std::optional<Attachable> csi = attachable(*volume);
         if (!csi) continue;
         const auto driver = drivers_.get("", csi->driver);

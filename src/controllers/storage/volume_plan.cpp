@@ -4,6 +4,7 @@
 
 #include "skiff/api/helpers/scheduling.hpp"
 #include "skiff/api/volume_match.hpp"
+#include "skiff/base/c_string.hpp"
 #include "skiff/wellknown/forwarded_ports.hpp"
 #include "skiff/wellknown/local_path.hpp"
 #include "skiff/wellknown/simulated_node.hpp"
@@ -119,6 +120,7 @@ Result<Document<Pv>> local_volume(Pvc claim, api::storagev1::StorageClass storag
     return Error{Code::unavailable,
                  "node " + node.name() + " has no directory for local-path volumes"};
   }
+  SKIFF_CHECK(CString::from(directory, "the directory of node " + node.name()));
   const corev1::PersistentVolumeMode mode = claim.spec().volume_mode();
   if (!mode.empty() && mode != corev1::PersistentVolumeMode::kFilesystem) {
     return Error{Code::invalid,
@@ -146,6 +148,9 @@ Result<Document<Pv>> local_volume(Pvc claim, api::storagev1::StorageClass storag
   const auto requirement = term.match_expressions().add().set_key(kHostname).set_operator("In");
   const std::string& host = node.labels()[kHostname];
   requirement.values().add(host.empty() ? node.name() : host);
+  if (host != node.name()) {  // a node can give itself another's label
+    term.match_fields().add().set_key("metadata.name").set_operator("In").values().add(node.name());
+  }
   return bound_volume(*volume, claim);
 }
 

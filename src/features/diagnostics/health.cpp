@@ -11,6 +11,7 @@
 #include "skiff/ingress/proxy_ports.hpp"
 #include "skiff/network/host_firewall.hpp"
 #include "skiff/wellknown/forwarded_ports.hpp"
+#include "skiff/wellknown/node_metadata.hpp"
 
 namespace skiff::diagnostics {
 namespace {
@@ -18,9 +19,15 @@ namespace {
 using api::Value;
 using api::corev1::Node;
 
-void add_reported_warnings(const Value& warnings, Health& out) {
-  for (const Value& warning : warnings.items()) {
-    out.warnings.push_back({warning["what"].as_string(), warning["advice"].as_string()});
+// A node can write anything there, so both lines name their source.
+void add_reported_problems(Node node, Health& out) {
+  for (const char* key : {"skiff.io/quarantine", agent::kProblemsAnnotation}) {
+    const auto listed = api::parse_json(node.annotations()[key]);
+    if (!listed) continue;
+    for (const Value& problem : listed->items()) {
+      out.warnings.push_back({"node " + node.name() + ": " + problem["what"].as_string(),
+                              "that node suggests: " + problem["advice"].as_string()});
+    }
   }
 }
 
@@ -32,10 +39,6 @@ constexpr std::pair<const char*, const char*> kPressureAdvice[] = {
     {"PIDPressure", "find the pod that starts too many processes, or raise kernel.pid_max"}};
 
 void check_node(Node node, Health& out) {
-  for (const char* key : {"skiff.io/quarantine", agent::kProblemsAnnotation}) {
-    const auto listed = api::parse_json(node.annotations()[key]);
-    if (listed) add_reported_warnings(*listed, out);
-  }
   const std::string& name = node.name();
   const auto ready = api::find_condition(node.status(), "Ready");
   const std::string& local_cluster = node.labels()[wellknown::kLocalCluster];
@@ -101,7 +104,9 @@ void check_server(const Value& server, Health& out) {
                                  : "restart etcd, or restore the connection to it"});
   }
   check_members(server, out);
-  add_reported_warnings(server["warnings"], out);
+  for (const Value& warning : server["warnings"].items()) {
+    out.warnings.push_back({warning["what"].as_string(), warning["advice"].as_string()});
+  }
   for (const Value& failure : server["snapshotTroubles"].items()) {
     out.warnings.push_back(
         {failure.as_string(),
@@ -120,7 +125,7 @@ void check_server(const Value& server, Health& out) {
 // Only the server's node counts: other nodes can write their own annotations.
 void add_moved_ports(Node node, Health& out) {
   const auto metadata = node.metadata();
-  if (!metadata.labels().contains("node-role.kubernetes.io/control-plane")) return;
+  if (!wellknown::is_server_node(node)) return;
   const auto ports = api::parse_json(metadata.annotations()[wellknown::kForwardedPorts]);
   const auto targets = api::parse_json(metadata.annotations()[wellknown::kForwardedTargets]);
   if (!ports || !targets) return;
@@ -144,6 +149,12 @@ std::vector<Health::Warning> machine_warnings(const Value& server, const Value& 
   for (const Node node : api::corev1::NodeList(nodes).items()) {
     std::size_t next = out.warnings.size();
     check_node(node, out);
+    add_reported_problems(node, out);
+    if (const std::size_t limit = next + kMaxWarnings / 2; out.warnings.size() > limit) {
+      out.warnings.resize(limit);
+      out.warnings.back() = {"node " + node.name() + " reports more problems",
+                             "skiff kubectl get node -o yaml " + cli::shell_word(node.name())};
+    }
     while (next < out.warnings.size()) out.warnings[next++].node = node.name();
   }
   for (Health::Warning& warning : out.warnings) {
