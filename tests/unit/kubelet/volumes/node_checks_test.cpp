@@ -78,6 +78,12 @@ TEST_CASE("node checks: a volume's node affinity, until it is mounted") {
   other.bind("nodeAffinity: {required: " + in_zone("b") + "}, ");
   CHECK(other.refuses("NodeAffinity check failed"));
 
+  CheckingNode named(kClaim);
+  named.bind(
+      "nodeAffinity: {required: {nodeSelectorTerms: [{matchFields: [{key: metadata.name, operator: "
+      "In, values: [n2]}]}]}}, ");
+  CHECK(named.refuses("NodeAffinity check failed"));
+
   CheckingNode own(kClaim);
   own.bind("nodeAffinity: {required: " + in_zone("a") + "}, ");
   own.started();
@@ -169,6 +175,14 @@ TEST_CASE("node checks: NoExecute taints, and resources besides CPU and memory")
   CHECK(reason("ephemeral-storage: 2Gi", "NoSchedule") == "OutOfephemeral-storage");
   CHECK(reason("hugepages-2Mi: 2Mi", "NoSchedule") == "OutOfhugepages-2Mi");
   CHECK(reason("a.io/b: '1'", "NoSchedule") == "OutOfa.io/b");
+
+  Node rebooted("{nodeSelector: {a: b}, containers: [{name: a, " + kDemo + "}]}",
+                "{startTime: '2020-01-01T00:00:00Z'}");
+  const Value tainted =
+      yaml("{metadata: {name: n1, labels: {a: b}}, spec: {taints: [{key: k, effect: NoExecute}]}}");
+  REQUIRE(rebooted.api.create_now(resources::kNodes, tainted).has_value());
+  rebooted.start();
+  CHECK(rebooted.runtime.running() == 1);
 }
 
 TEST_CASE("node checks: the owner and the node of a ResourceClaim") {
