@@ -40,6 +40,7 @@ inline Options kubelet_options(const std::string& root) {
   options.node_ip = "192.0.2.1";
   options.root_dir = root + "/kubelet";
   options.memory_dir = root + "/memory";
+  options.storage_dir = root + "/n1/storage";
   options.log_dir = root + "/logs";
   return options;
 }
@@ -53,7 +54,7 @@ struct Node {
   runtime::ImageStore images{loop.env, image_options(directory.path)};
   Options options = kubelet_options(directory.path);
   ObjectCache objects{loop.env, api};
-  VolumeManager volumes{loop.env, api, objects, options.root_dir, options.memory_dir};
+  VolumeManager volumes{loop.env, api, objects, options};
   client::EventRecorder events{loop.env, api, "kubelet", "n1"};
   ImagePuller puller{loop.env, api, images, objects, events, options};
   StatusWriter statuses{loop.env, api};
@@ -146,5 +147,6 @@ struct Node {
 };
 
 const std::string kDemo = "image: 'demo:1', imagePullPolicy: IfNotPresent";
+const std::string kMountV = "volumeMounts: [{name: v, mountPath: /v}]";
 
 }  // namespace skiff::kubelet::builders
