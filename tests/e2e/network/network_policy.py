@@ -89,6 +89,14 @@ def main():
         for interval in "8000-65535", "10.1.0.1-10.1.0.3":
             check(interval in listed.stdout, f"{interval} is missing from {listed.stdout}")
 
+    def a_pod_is_isolated_until_it_has_stopped():
+        set_policy("server", "Ingress", [])
+        set_policy("client", "Egress", [{}])
+        wait_for("the policy", lambda: not connects("client", "server") and connects("client", "neighbor"))
+        # The process ignores SIGTERM, so it outlives its Pod object by two seconds.
+        cluster.kubectl("delete", "pod", "server", "--force", "--wait=false")
+        check(not connects("client", "server"), "a deleted pod has lost its policy")
+
     return run_steps(
         "network_policy",
         [
@@ -98,6 +106,7 @@ def main():
             egress_exceptions,
             port_sets,
             nft_lists_the_sets,
+            a_pod_is_isolated_until_it_has_stopped,
         ],
         cluster,
     )

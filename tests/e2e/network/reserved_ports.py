@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
 """skiff's own ports, Ingresses, Gateways, Services and host ports: whoever has a port of the node keeps it, and the next one waits."""
 import http.client
+import socket
 import sys
 
 import harness
 from harness import check, wait_for
-from node_network import IMAGE, NODE, PORT, Node, service
+from node_network import EXTERNAL, IMAGE, NODE, PORT, Node, service
 
 harness.fetch_kubectl()
 harness.enter_namespace()
@@ -73,6 +74,53 @@ def the_api_server_keeps_its_port():
     )
 
 
+def wait_for_rules(port):
+    """Rules are written in order, so all earlier ones are in place once a new one works."""
+    node.apply(service("marker", "web", [{"port": port}], externalIPs=[NODE]))
+    wait_for("the rules", lambda: node.external.get(NODE, port) == "web")
+
+
+def external_ips_take_nothing_that_has_an_owner():
+    second = "198.51.100.9"
+    node.host.sh(f"ip address add {second}/24 dev uplink")
+    node.run_pods(victim="victim")
+    victim = node.pods["victim"].ip
+    node.apply(service("victim", "victim", [{"port": PORT, "nodePort": 30080}], type="NodePort"))
+    wait_for("the node port", lambda: node.external.get(NODE, 30080) == "victim")
+    cluster_ip = node.json("get", "service", "victim")["spec"]["clusterIP"]
+    ports = [{"name": f"p{port}", "port": port} for port in (443, 6443, PORT, 30080)]
+    node.apply(service("a-thief", "web", ports, externalIPs=["10.43.0.1", cluster_ip, victim, second, EXTERNAL]))
+    wait_for_rules(82)
+    owned = ("10.43.0.1", 443), (second, 6443), (EXTERNAL, 6443), (cluster_ip, PORT), (victim, PORT), (second, 30080)
+    taken = [target for target in owned if node.host.get(*target) == "web"]
+    check(not taken, f"an external IP has taken {taken}")
+    wait_for("a port without an owner", lambda: node.external.get(second, 443) == "web")
+    node.kubectl("delete", "service", "a-thief")
+
+
+def host_ports_take_nothing_that_has_an_owner():
+    owned = (NODE, 30080), ("10.43.0.1", 443), (EXTERNAL, PORT)
+    ports = [{"containerPort": PORT, "hostIP": ip, "hostPort": port} for ip, port in (*owned, (NODE, 83))]
+    node.run_pods(thief=("thief", ports))
+    wait_for("a port without an owner", lambda: node.external.get(NODE, 83) == "thief")
+    taken = [target for target in owned if node.host.get(*target) == "thief"]
+    check(not taken, f"a host port has taken {taken}")
+    node.kubectl("delete", "service", "victim")
+    wait_for("the port that has become free", lambda: node.external.get(NODE, 30080) == "thief")
+    node.kubectl("delete", "pods", "thief", "victim")
+
+
+def a_daemon_of_the_host_keeps_its_port():
+    with socket.create_server(("", 22)):
+        balancer("ssh", 22)
+        wait_for("the address", lambda: addresses("service", "ssh"))
+        wait_for_rules(84)
+        check(node.external.get(NODE, 22) != "web", "a load balancer has taken the port")
+    node.kubectl("delete", "service", "marker")
+    wait_for("the port that has become free", lambda: node.external.get(NODE, 22) == "web")
+    node.kubectl("delete", "service", "ssh")
+
+
 def the_pod_network_keeps_its_port():
     node.apply(service("vxlan", "web", [{"port": 8472, "protocol": "UDP", "nodePort": 30472}], type="LoadBalancer"))
     has_event("vxlan", "UDP/8472 is reserved by skiff (pod-network)")
@@ -124,6 +172,9 @@ def an_ingress_and_a_gateway_wait_for_a_load_balancer():
 
 steps = [
     the_api_server_keeps_its_port,
+    external_ips_take_nothing_that_has_an_owner,
+    host_ports_take_nothing_that_has_an_owner,
+    a_daemon_of_the_host_keeps_its_port,
     the_pod_network_keeps_its_port,
     host_ports_and_load_balancers_wait_for_each_other,
     a_load_balancer_waits_for_the_ingress,

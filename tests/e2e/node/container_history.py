@@ -139,6 +139,29 @@ def previous_log_during_back_off():
     testbed.kubectl("delete", "pod", "crash", "--wait=false")
 
 
+def an_address_has_one_owner():
+    def address(pod):
+        return testbed.get_pod(pod)["status"].get("podIP")
+
+    disk = testbed.data / "disk"
+    disk.mkdir()
+    volumes = [{"name": "v", "hostPath": {"path": str(disk), "type": "Directory"}}]
+    testbed.create_pod("stuck", volumes=volumes, containers=[counting("stuck", "sleep 1000")])
+    wait_for("an address", lambda: address("stuck") and logs("stuck", "stuck"))
+    shutil.rmtree(disk)
+    reboot()
+    wait_for("a pod without a sandbox to lose its address", lambda: not address("stuck"))
+    proxied = testbed.kubectl("get", "--raw", "/api/v1/namespaces/default/pods/finished/proxy/", ok=False)
+    check("has ended" in proxied.stderr, f"the address of a finished pod is used: {proxied.stderr}")
+
+
+def a_stopped_node_keeps_the_images_of_its_containers():
+    testbed.kill()
+    removal = testbed.image("rm", "busybox:1", ok=False)
+    testbed.start()
+    check("used by a container" in removal.stderr, f"the image was removed: {removal.stderr}")
+
+
 def flood():
     testbed.create_pod(
         "flood", restartPolicy="Never", containers=[{"name": "c", "image": "busybox:1", "command": ["seq", "200000"]}]
@@ -154,5 +177,5 @@ def flood():
     check(numbers == list(range(numbers[0], 200001)), "the kept lines are not the last ones, in order")
 
 
-STEPS = [start, reboots, the_end_of_a_pod_is_synced_once, previous_log_during_back_off, flood]
+STEPS = [start, reboots, the_end_of_a_pod_is_synced_once, previous_log_during_back_off, flood, a_stopped_node_keeps_the_images_of_its_containers, an_address_has_one_owner]
 raise SystemExit(harness.run_steps("container_history", STEPS, testbed))

@@ -22,7 +22,7 @@ class FakeRuntime : public runtime::Runtime {
   std::map<std::string, runtime::ContainerStatus> containers;
   std::function<void(const runtime::ContainerStatus&)> on_start;  // may be empty
   int exec_exit_code = 0;
-  Duration stop_duration{};
+  Duration create_duration{}, stop_duration{};
   std::vector<Duration> grace_periods;  // of each "stop" in the history
 
   // The newest container of that name.
@@ -86,6 +86,7 @@ class FakeRuntime : public runtime::Runtime {
                                              runtime::ContainerConfig config) override {
     SKIFF_ENSURE(!create_throws, "injected failure");
     if (create_failures > 0) co_return unavailable("failure " + std::to_string(create_failures--));
+    if (create_duration > Duration(0)) co_await env_.clock->sleep_for(create_duration);
     runtime::ContainerStatus s;
     s.id = config.name + "-" + std::to_string(next_++);
     s.sandbox_id = sandbox;

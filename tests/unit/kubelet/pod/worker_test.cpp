@@ -250,11 +250,11 @@ TEST_CASE("a second deletion may shorten the grace period") {
   client::DeleteOptions now;
   now.grace_period_seconds = 0;
   REQUIRE(node.api.remove_now(kPod, now).has_value());
-  node.loop.run(1s);
+  node.loop.run(3s);
   CHECK(node.runtime.running() == 0);
 }
 
-TEST_CASE("a zero grace period kills at once, without hooks") {
+TEST_CASE("a zero grace period still runs the hook, and leaves two seconds after the signal") {
   Node node("{terminationGracePeriodSeconds: 0, containers: [{name: a, " + kDemo +
             ", lifecycle: {preStop: {exec: {command: [bye]}}}}]}");
   node.start();
@@ -263,7 +263,8 @@ TEST_CASE("a zero grace period kills at once, without hooks") {
   now.grace_period_seconds = 0;
   REQUIRE(node.api.remove_now(kPod, now).has_value());
   node.loop.run(1s);
-  CHECK(node.runtime.history == std::vector<std::string>{"stop a"});
+  CHECK(node.runtime.history == std::vector<std::string>{"exec a bye", "stop a"});
+  CHECK(node.runtime.grace_periods == std::vector<Duration>{2s});
   CHECK(node.ended);
 }
 

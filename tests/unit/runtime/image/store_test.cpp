@@ -7,6 +7,7 @@
 
 #include "fixture.hpp"
 #include "image/digest.hpp"
+#include "image/index.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/http/server.hpp"
 #include "skiff/runtime/images.hpp"
@@ -365,6 +366,39 @@ TEST_CASE("leftovers of a crash are removed") {
   CHECK_FALSE(fs::exists(dir.path / "layers/stray"));
   CHECK_FALSE(fs::exists(dir.path / "ingest/unpack-1-1"));
   CHECK(fs::exists(dir.path / "ingest/abc.part"));  // a later pull resumes it
+}
+
+TEST_CASE("an import keeps a layer that is being removed") {
+  RealLoop loop;
+  const Scratch dir;
+  // Layers are removed in the order of their digests.
+  std::vector layers{tar_of({{"file", 'f', "1"}}), tar_of({{"file", 'f', "2"}})};
+  std::ranges::sort(layers, {}, digest_of);
+  write_file(dir.path / "a.tar", docker_archive(layers, "a:1"));
+  write_file(dir.path / "b.tar", docker_archive({layers[1]}, "b:1"));
+  const fs::path root = dir.path / "images", first = root / "layers" / sha256_hex(layers[0]);
+  std::optional<Store> store(std::in_place, loop, root);
+  REQUIRE(loop.run((*store)->import_archive((dir.path / "a.tar").string())).has_value());
+  // This makes the removal slow.
+  for (int i = 0; i < 20'000; ++i) fs::create_hard_link(first / "file", first / std::to_string(i));
+  bool removed = true;
+  SECTION("with another image") {
+    removed = false;
+    asio::co_spawn(loop.io, (*store)->remove("a:1"),
+                   [&](const std::exception_ptr&, const Result<void>&) { removed = true; });
+    while (fs::exists(first)) loop.run(loop.clock.sleep_for(1ms));
+  }
+  SECTION("as the leftover of an import that was killed") {
+    write_file(root / "index.json", ImageIndex().encode());
+    store.emplace(loop, root);
+  }
+  const auto imported = loop.run((*store)->import_archive((dir.path / "b.tar").string()));
+  while (!removed) loop.run(loop.clock.sleep_for(1ms));
+  store.reset();
+  REQUIRE(imported.has_value());
+  CHECK(fs::exists(imported->front().layers[0] + "/file"));
+  CHECK(fs::exists(root / "checksums" / sha256_hex(layers[1])));
+  CHECK(fs::is_empty(root / "ingest"));
 }
 
 TEST_CASE("the built-in image has one file and is created on demand") {
