@@ -11,6 +11,8 @@
 #include <boost/system/system_error.hpp>
 #include <cerrno>
 
+#include "skiff/http/error_reasons.hpp"
+
 namespace skiff::http {
 namespace {
 
@@ -54,10 +56,10 @@ Error handshake_error(SSL* ssl, int ssl_error) {
     return {Code::unavailable, "the connection closed during the TLS handshake"};
   }
   if (reason == SSL_R_HTTP_REQUEST || reason == SSL_R_WRONG_VERSION_NUMBER) {
-    const bool http = reason == SSL_R_HTTP_REQUEST;
     ERR_clear_error();
-    return {http ? Code::bad_request : Code::unavailable,
-            http ? "the client sent plain HTTP to an HTTPS port" : "the peer does not use TLS"};
+    if (reason == SSL_R_HTTP_REQUEST)
+      return {Code::bad_request, "the client sent plain HTTP to an HTTPS port"};
+    return {Code::unavailable, "the peer does not use TLS", nullptr, kPeerWithoutTls};
   }
   if (reason == SSL_R_CERTIFICATE_VERIFY_FAILED) {
     const long verify_result = SSL_get_verify_result(ssl);

@@ -13,7 +13,6 @@
 #include "pod/terminal_state.hpp"
 #include "pod/worker.hpp"
 #include "server/node_api.hpp"
-#include "skiff/api/version.hpp"
 #include "skiff/kubelet/pod_logs.hpp"
 #include "volumes/csi_volumes.hpp"
 #include "volumes/local_volumes.hpp"
@@ -38,7 +37,8 @@ http::ClientOptions probe_options() {
   http::ClientOptions options;
   options.tls.insecure_skip_verify = true;  // as upstream: probes do not verify certificates
   options.max_idle_per_host = 0;
-  options.user_agent = "kube-probe/" + api::release().text();
+  options.connect_timeout = 24h;  // each probe and hook has its own timeout
+  options.user_agent.clear();
   return options;
 }
 

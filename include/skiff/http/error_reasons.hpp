@@ -7,5 +7,7 @@ namespace skiff::http {
 
 // The host name has no address. A name server that fails to answer is a different error.
 inline constexpr ErrorReason kNoSuchHost{"NoSuchHost"};
+// The answer to a TLS handshake was in another protocol.
+inline constexpr ErrorReason kPeerWithoutTls{"PeerWithoutTls"};
 
 }  // namespace skiff::http

@@ -257,6 +257,7 @@ Result<Prepared> prepare(const ClientOptions& options, Url url, ClientRequest& r
     framing.length_known = !request.body.empty() || expects_body(request.method);
     out.body = std::move(request.body);
   }
+  if (options.max_idle_per_host == 0) framing.connection = "close";  // RFC 9112 section 9.6
   if (request.headers.has("Upgrade")) framing.connection = "Upgrade";
   complete_headers(options, out.url, request);
   out.head = request_head(out.method == Method::other ? request.method_name : name_of(out.method),

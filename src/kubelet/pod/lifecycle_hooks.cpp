@@ -1,11 +1,27 @@
 #include "pod/lifecycle_hooks.hpp"
 
 #include "prober/actions.hpp"
+#include "skiff/http/error_reasons.hpp"
 
 namespace skiff::kubelet {
 namespace {
 
-constexpr Duration kTcpHookTimeout = 30s;
+// As upstream, any response is a success.
+Task<Result<void>> send_hook_request(ManagedPod* pod, http::ClientRequest request) {
+  auto getting = http_get(&pod->context().probes, request);
+  auto response = co_await std::move(getting);
+  if (!response && response.error().reason == http::kPeerWithoutTls) {
+    request.url.replace(0, request.url.find(':'), "http");
+    request.headers.erase("Authorization");
+    auto retrying = http_get(&pod->context().probes, request);
+    SKIFF_CO_TRY(response, co_await std::move(retrying));
+    pod->event("Warning", "LifecycleHTTPFallback",
+               "The server of an HTTPS lifecycle hook does not use TLS; the hook used HTTP");
+  }
+  if (!response) co_return response.error();
+  (void)co_await read_body_start(response->get());  // the server may work until its end
+  co_return Result<void>();
+}
 
 Task<void> wait_exited(ManagedPod* pod, const std::string* id) {
   for (;;) {
@@ -26,8 +42,8 @@ Task<Result<void>> run_hook(ManagedPod* pod, corev1::Container container,
     auto running = ctx.runtime.exec_sync(id, api::to_vector(hook.exec().command()), timeout);
     SKIFF_CO_TRY(const runtime::ExecResult result, co_await std::move(running));
     if (result.exit_code == 0) co_return Result<void>();
-    co_return unavailable("command exited with " + std::to_string(result.exit_code) + ": " +
-                          result.out + result.err);
+    // As upstream, the output stays out of Events: it may contain secrets.
+    co_return unavailable(fmt::format("command exited with {}", result.exit_code));
   }
   if (hook.has_sleep()) {
     const Duration pause = clamped_seconds(hook.sleep().seconds());
@@ -35,17 +51,13 @@ Task<Result<void>> run_hook(ManagedPod* pod, corev1::Container container,
     co_await race(std::move(sleeping), wait_exited(pod, &id));
     co_return Result<void>();
   }
-  if (hook.has_tcp_socket()) {
-    auto connecting = check_tcp(ctx.env.clock, hook.tcp_socket(), container, address,
-                                has_timeout ? timeout : kTcpHookTimeout);
-    co_return co_await std::move(connecting);
-  }
-  if (!hook.has_http_get()) co_return Result<void>();
-  SKIFF_CO_TRY(http::ClientRequest request, http_request(hook.http_get(), container, address));
-  if (has_timeout) request.timeout = timeout;
-  const Result<http::ClientResponse> response = co_await ctx.probes.request(std::move(request));
-  if (!response && response.error().code != Code::too_large) co_return response.error();
-  co_return Result<void>();  // as upstream: any response is a success
+  if (!hook.has_http_get()) co_return invalid("a hook must use exec, httpGet or sleep");
+  SKIFF_CO_TRY(http::ClientRequest request,
+               http_request(hook.http_get(), container, address, "kube-lifecycle"));
+  auto sending = send_hook_request(pod, std::move(request));
+  if (!has_timeout) co_return co_await std::move(sending);
+  auto limited = with_timeout(*ctx.env.clock, timeout, "the HTTP hook", std::move(sending));
+  co_return co_await std::move(limited);
 }
 
 }  // namespace skiff::kubelet

@@ -338,7 +338,7 @@ void PodWorker::update_probes() {
     }
     prober_.watch(pod_.tasks(),
                   {pod_.ptr(), container, reported_status(*pod_, newest->id), newest->id,
-                   container_field(*pod_, name), sandbox_.probe_address()});
+                   container_field(*pod_, name), sandbox_.probe_address(), newest->started_at});
   }
 }
 

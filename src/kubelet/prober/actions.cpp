@@ -1,11 +1,15 @@
 #include "prober/actions.hpp"
 
+#include <fmt/format.h>
+
 #include <boost/asio/ip/tcp.hpp>
 
 #include "skiff/api/version.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/grpc/grpc.hpp"
 #include "skiff/grpc/message.hpp"
+#include "skiff/http/addresses.hpp"
+#include "skiff/http/redirect.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -47,15 +51,62 @@ Result<std::int64_t> port_of(const api::Value& port, api::corev1::Container cont
     if (p.name() == text) return p.container_port();
   }
   if (const auto number = parse_integer(text)) return *number;
-  return unavailable("couldn't find port: " + text);
+  return inconclusive("couldn't find port: " + text);
 }
 
-Task<Result<void>> connect_and_close(std::string host, std::uint16_t port) {
-  Socket socket(co_await asio::this_coro::executor);
-  co_return co_await connect(&socket, host, port);
+Task<Result<void>> connect_and_close(IsolatedCalls* lookups, std::string host, std::uint16_t port) {
+  std::vector<std::string> addresses(1, host);
+  boost::system::error_code is_name;
+  asio::ip::make_address(host, is_name);
+  if (is_name) {
+    auto resolve = [host] { return http::resolve_addresses(host); };
+    auto resolving = lookups->run(host, IsolatedCalls::kNoLimit, std::move(resolve));
+    SKIFF_CO_TRY(addresses, co_await std::move(resolving));
+  }
+  Result<void> connected = unavailable(host + " has no address");
+  for (const std::string& address : addresses) {
+    Socket socket(co_await asio::this_coro::executor);
+    auto connecting = connect(&socket, address, port);
+    connected = co_await std::move(connecting);
+    if (connected) break;
+  }
+  co_return connected;
+}
+
+// Escapes what a URL cannot contain, such as spaces, and keeps existing escapes.
+std::string escape_url(std::string_view text) {
+  return http::percent_encode(text, "%:/?#[]@!$&'()*+,;=");
+}
+
+// The rest of a URL reference after its scheme and host, which are both optional.
+std::string_view without_origin(std::string_view reference) {
+  const std::size_t at = reference.find_first_of("/?#");
+  if (at == std::string_view::npos || reference.substr(at, 2) != "//" ||
+      (at > 0 && reference[at - 1] != ':'))
+    return reference;
+  return reference.substr(std::min(reference.find_first_of("/?#", at + 2), reference.size()));
+}
+
+// Changes `request` to follow the response, if that redirects to the same host.
+bool follow_redirect(const http::ResponseStream& response, http::ClientRequest& request) {
+  constexpr int kRedirects[] = {301, 302, 303, 307, 308};
+  const std::string location = escape_url(response.headers().get("Location"));
+  const auto from = http::Url::parse(request.url);
+  if (std::ranges::count(kRedirects, response.status()) == 0 || location.empty() || !from)
+    return false;
+  std::string next = http::resolve_location(*from, location);
+  const auto to = http::Url::parse(next);
+  if (!to || to->host != from->host) return false;
+  if (without_origin(location) != location) request.headers.erase("Host");
+  request.url = std::move(next);
+  return true;
 }
 
 }  // namespace
+
+Error inconclusive(std::string message) {
+  return {Code::unavailable, std::move(message), nullptr, kInconclusive};
+}
 
 std::string join_host_port(const std::string& host, std::int64_t port) {
   const bool v6 = host.find(':') != std::string::npos;
@@ -64,27 +115,53 @@ std::string join_host_port(const std::string& host, std::int64_t port) {
 
 Result<http::ClientRequest> http_request(api::corev1::HTTPGetAction action,
                                          api::corev1::Container container,
-                                         const std::string& address) {
+                                         const std::string& address, std::string_view agent) {
   SKIFF_TRY(const std::int64_t port, port_of(action.port(), container));
   const std::string& host = action.host().empty() ? address : action.host();
+  const std::string path = escape_url(without_origin(action.path()));
   http::ClientRequest request;
   request.url = (action.scheme() == api::corev1::URIScheme::kHTTPS ? "https://" : "http://") +
-                join_host_port(host, port) + (action.path().starts_with('/') ? "" : "/") +
-                action.path();
-  request.max_body = 10 << 10;
-  for (const auto header : action.http_headers())
-    request.headers.set(header.name(), header.value());
-  if (!request.headers.has("Accept")) request.headers.add("Accept", "*/*");
+                join_host_port(host, port) + (path.starts_with('/') ? "" : "/") + path;
+  request.timeout = Duration(0);
+  http::Headers& headers = request.headers;
+  for (const auto header : action.http_headers()) headers.add(header.name(), header.value());
+  if (!headers.has("User-Agent"))
+    headers.add("User-Agent", fmt::format("{}/{}", agent, api::release().text()));
+  if (!headers.has("Accept")) headers.add("Accept", "*/*");
+  for (const char* name : {"User-Agent", "Accept", "Host"}) {
+    if (headers.get(name).empty()) headers.erase(name);
+  }
   return request;
 }
 
-Task<Result<void>> check_tcp(Clock* clock, api::corev1::TCPSocketAction action,
-                             api::corev1::Container container, std::string address,
-                             Duration timeout) {
+Task<Result<std::unique_ptr<http::ResponseStream>>> http_get(http::Client* client,
+                                                             http::ClientRequest request) {
+  constexpr int kMaxRedirects = 10;
+  for (int i = 0; i < kMaxRedirects; ++i) {
+    auto sending = client->stream(request);
+    auto response = co_await std::move(sending);
+    if (!response || !follow_redirect(**response, request)) co_return std::move(response);
+  }
+  co_return unavailable(fmt::format("stopped after {} redirects", kMaxRedirects));
+}
+
+Task<Result<std::string>> read_body_start(http::ResponseStream* response) {
+  std::string body;
+  while (body.size() < kMaxProbeOutput) {
+    SKIFF_CO_TRY(const std::string part, co_await response->read());
+    if (part.empty()) break;
+    body.append(part, 0, kMaxProbeOutput - body.size());
+  }
+  co_return body;
+}
+
+Task<Result<void>> check_tcp(Clock* clock, IsolatedCalls* lookups,
+                             api::corev1::TCPSocketAction action, api::corev1::Container container,
+                             std::string address, Duration timeout) {
   SKIFF_CO_TRY(const std::int64_t port, port_of(action.port(), container));
   const std::string host = action.host().empty() ? address : action.host();
   std::string what = "dial tcp " + join_host_port(host, port);
-  Task<Result<void>> attempt = connect_and_close(host, static_cast<std::uint16_t>(port));
+  Task<Result<void>> attempt = connect_and_close(lookups, host, static_cast<std::uint16_t>(port));
   co_return co_await with_timeout<void>(*clock, timeout, std::move(what), std::move(attempt));
 }
 

@@ -1,11 +1,11 @@
 #include "prober/prober.hpp"
 
+#include <fmt/format.h>
+
 #include "prober/actions.hpp"
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/contain.hpp"
-#include "skiff/http/redirect.hpp"
-#include "skiff/runtime/error_reasons.hpp"
 #include "spec/environment.hpp"
 
 namespace skiff::kubelet {
@@ -38,18 +38,8 @@ Result<std::vector<std::string>> probe_command(api::corev1::ExecAction action,
   return command;
 }
 
-constexpr int kMaxRedirects = 10;
-
-// Returns the redirect target. Redirects to other hosts are not followed.
-std::optional<std::string> redirect_of(const std::string& url,
-                                       const http::ClientResponse& response) {
-  std::string next(response.headers.get("Location"));
-  const auto from = http::Url::parse(url);
-  if (response.status / 100 != 3 || next.empty() || !from) return std::nullopt;
-  next = http::resolve_location(*from, next);
-  const auto to = http::Url::parse(next);
-  if (!to || to->host != from->host) return std::nullopt;
-  return next;
+bool is_inconclusive(const Result<void>& result) {
+  return !result && result.error().reason == kInconclusive;
 }
 
 }  // namespace
@@ -87,6 +77,10 @@ void Prober::forget(const std::string& container) {
   watched_.erase(it);
 }
 
+void Prober::keep_only_readiness() {
+  for (const auto& [name, watched] : watched_) watched->only_readiness = true;
+}
+
 Health Prober::health(const std::string& container) const {
   const auto it = watched_.find(container);
   return it != watched_.end() ? it->second->health : Health{};
@@ -96,7 +90,11 @@ Task<void> Prober::run(WatchedPtr w, ProbeType type) {
   const ProbeTarget& target = w->target;
   const api::corev1::Probe probe = probe_of(target.container, type);
   const Duration period = std::chrono::seconds(positive_or(probe.period_seconds(), 10));
-  co_await env_.clock->sleep_for(std::chrono::seconds(probe.initial_delay_seconds()));
+  Clock& clock = *env_.clock;
+  const Duration initial_delay = std::chrono::seconds(probe.initial_delay_seconds());
+  const Duration age =
+      target.started_at ? Duration(clock.wall() - *target.started_at) : Duration(0);
+  co_await clock.sleep_for(initial_delay - std::min(std::max(age, Duration(0)), initial_delay));
   while (type != ProbeType::startup && !w->health.started && !w->forgotten)
     co_await w->changed.wait();
 
@@ -105,20 +103,27 @@ Task<void> Prober::run(WatchedPtr w, ProbeType type) {
   Backoff early_delays(20ms, period);
   bool early = type != ProbeType::liveness;
   std::int64_t successes = 0, failures = 0;  // consecutive
-  while (!w->forgotten) {
-    const Result<void> result = co_await probe_once(&target, probe);
-    if (w->forgotten) break;
-    // As upstream: a probe that could not be run says nothing about the container.
-    if (!result && result.error().reason == runtime::kRuntimeFailed) {
+  const TimePoint first = clock.now();
+  const auto ended = [&] {
+    return w->forgotten || (w->only_readiness && type != ProbeType::readiness);
+  };
+  while (!ended()) {
+    constexpr int kAttempts = 3;
+    const TimePoint start = clock.now();
+    Result<void> result = co_await probe_once(&target, probe);
+    for (int i = 1; i < kAttempts && !early && is_inconclusive(result); ++i)
+      result = co_await probe_once(&target, probe);
+    if (ended()) break;
+    early = early && !result && start < first + period;
+    const TimePoint next = start + (early ? early_delays.next() : period);
+    if (!early && is_inconclusive(result)) {
       events_.event(*target.pod, "Warning", "Unhealthy",
-                    std::string(name_of(type)) +
-                        " probe errored and resulted in unknown state: " + result.error().message,
+                    fmt::format("{} probe errored and resulted in unknown state: {}", name_of(type),
+                                result.error().message),
                     target.field_path);
-      co_await env_.clock->sleep_for(period);
+      co_await clock.sleep_until(next);
       continue;
     }
-    const Duration delay = early && !result ? early_delays.next() : period;
-    early = delay < period;
     if (!early) ++counts_[{target.container.name(), name_of(type), result.has_value()}];
     if (result) {
       failures = 0;
@@ -131,7 +136,7 @@ Task<void> Prober::run(WatchedPtr w, ProbeType type) {
                     target.field_path);
       if (++failures >= positive_or(probe.failure_threshold(), 3)) update_health(*w, type, false);
     }
-    co_await env_.clock->sleep_for(delay);
+    co_await clock.sleep_until(next);
   }
 }
 
@@ -154,7 +159,8 @@ Task<Result<void>> Prober::probe_once(const ProbeTarget* target, api::corev1::Pr
   const Duration timeout = std::chrono::seconds(positive_or(probe.timeout_seconds(), 1));
   if (probe.has_http_get()) return probe_http(target, probe.http_get(), timeout);
   if (probe.has_tcp_socket()) {
-    return check_tcp(env_.clock, probe.tcp_socket(), target->container, target->address, timeout);
+    return check_tcp(env_.clock, &lookups_, probe.tcp_socket(), target->container, target->address,
+                     timeout);
   }
   if (probe.has_exec()) return probe_exec(target, probe.exec(), timeout);
   return probe_grpc(target, probe.grpc(), timeout);
@@ -163,28 +169,24 @@ Task<Result<void>> Prober::probe_once(const ProbeTarget* target, api::corev1::Pr
 Task<Result<void>> Prober::probe_http(const ProbeTarget* target, api::corev1::HTTPGetAction action,
                                       Duration timeout) {
   SKIFF_CO_TRY(http::ClientRequest request,
-               http_request(action, target->container, target->address));
+               http_request(action, target->container, target->address, "kube-probe"));
   const TimePoint deadline = env_.clock->now() + timeout;
-  for (int i = 0; i <= kMaxRedirects; ++i) {
-    request.timeout = std::max<Duration>(deadline - env_.clock->now(), 1ms);
-    const Result<http::ClientResponse> response = co_await http_.request(request);
-    if (!response) {
-      if (response.error().code == Code::too_large) co_return Result<void>();  // it responded
-      co_return unavailable("Get \"" + request.url + "\": " + response.error().message);
-    }
-    if (response->status < 200 || response->status >= 400) {
-      co_return unavailable("HTTP probe failed with statuscode: " +
-                            std::to_string(response->status));
-    }
-    auto next = redirect_of(request.url, *response);
-    if (!next && response->status >= 300) {
-      events_.event(*target->pod, "Warning", "ProbeWarning",
-                    "Probe terminated redirects, Response body: " + response->body.substr(0, 256));
-    }
-    if (!next) co_return Result<void>();
-    request.url = std::move(*next);
+  const std::string what = "GET " + request.url;
+  auto getting = with_timeout(*env_.clock, timeout, what, http_get(&http_, std::move(request)));
+  SKIFF_CO_TRY(const auto response, co_await std::move(getting));
+  auto reading = with_timeout(*env_.clock, std::max<Duration>(deadline - env_.clock->now(), 1ms),
+                              what, read_body_start(response.get()));
+  const Result<std::string> body = co_await std::move(reading);
+  if (!body) co_return inconclusive(body.error().message);  // as upstream, whatever the status
+  const int status = response->status();
+  if (status < 200 || status >= 400)
+    co_return unavailable(fmt::format("HTTP probe failed with statuscode: {}", status));
+  if (status >= 300) {
+    events_.event(*target->pod, "Warning", "ProbeWarning",
+                  "Probe terminated redirects, Response body: " + body->substr(0, 256),
+                  target->field_path);
   }
-  co_return unavailable("Get \"" + request.url + "\": too many redirects");
+  co_return Result<void>();
 }
 
 Task<Result<void>> Prober::probe_grpc(const ProbeTarget* target, api::corev1::GRPCAction action,
@@ -207,10 +209,10 @@ Task<Result<void>> Prober::probe_exec(const ProbeTarget* target, api::corev1::Ex
           "command timed out after " +
           std::to_string(std::chrono::duration_cast<std::chrono::seconds>(timeout).count()) + "s");
     }
-    co_return result.error();
+    co_return inconclusive(result.error().message);
   }
   if (result->exit_code == 0) co_return Result<void>();
-  co_return unavailable(result->out + result->err);
+  co_return unavailable((result->out + result->err).substr(0, kMaxProbeOutput));
 }
 
 }  // namespace skiff::kubelet

@@ -8,6 +8,7 @@
 
 #include "prober/health.hpp"
 #include "skiff/api/views/core.hpp"
+#include "skiff/base/isolated_calls.hpp"
 #include "skiff/client/reconcile.hpp"
 #include "skiff/http/client.hpp"
 #include "skiff/runtime/runtime.hpp"
@@ -24,6 +25,7 @@ struct ProbeTarget {
   std::string id;          // the runtime's
   std::string field_path;  // for Events
   std::string address;     // the pod's
+  std::optional<WallTime> started_at;
 };
 
 class Prober {
@@ -37,6 +39,8 @@ class Prober {
   // again with the same ID.
   void watch(TaskGroup& group, ProbeTarget target);
   void forget(const std::string& container);
+  // Ends the startup and liveness probes of the current containers, which are about to be stopped.
+  void keep_only_readiness();
   // Neither started nor ready for a container that is not watched.
   Health health(const std::string& container) const;
   // The number of probes so far, by container, probe type ("Liveness") and success.
@@ -50,6 +54,7 @@ class Prober {
     ProbeTarget target;
     Health health;
     bool forgotten = false;
+    bool only_readiness = false;
     Signal changed;  // health.started or forgotten became true
   };
   using WatchedPtr = std::shared_ptr<Watched>;
@@ -57,7 +62,7 @@ class Prober {
   Task<void> run(WatchedPtr watched, ProbeType type);
   // Called for each result at or beyond the probe's threshold.
   void update_health(Watched& watched, ProbeType type, bool succeeded);
-  // Runs the probe once. Errors use upstream's wording.
+  // Runs the probe once. Errors use upstream's wording, and may have the reason kInconclusive.
   Task<Result<void>> probe_once(const ProbeTarget* target, api::corev1::Probe probe);
   Task<Result<void>> probe_http(const ProbeTarget* target, api::corev1::HTTPGetAction action,
                                 Duration timeout);
@@ -73,6 +78,7 @@ class Prober {
   std::function<void()> changed_;
   std::map<std::string, WatchedPtr> watched_;
   Counts counts_;
+  IsolatedCalls lookups_{env_};
 };
 
 }  // namespace skiff::kubelet
