@@ -156,6 +156,7 @@ Task<void> EvictionManager::enforce_storage_limits() {
   for (const auto& worker : workers) {
     const PodPtr pod = worker->pod();
     if (!worker->has_running_containers() || !has_storage_limits(*pod)) continue;
+    if (is_static_uid(pod->uid()) || pod->spec().priority() >= kSystemCriticalPriority) continue;
     auto measure = [pod, volumes = empty_dirs_of(options_, *pod),
                     logs = pod_log_directory(options_, *pod),
                     directory = directory_of(options_, *pod)]() -> Result<PodStorageUsage> {
@@ -172,7 +173,7 @@ Task<void> EvictionManager::enforce_storage_limits() {
       usage.pod_files += in_runtime->shared_files;
     }
     std::string reason = storage_eviction_message(*pod, usage);
-    if (!reason.empty()) worker->evict(std::move(reason));
+    if (!reason.empty()) worker->evict_for_limit(std::move(reason));
   }
 }
 

@@ -15,6 +15,8 @@ namespace skiff::kubelet {
 namespace {
 
 constexpr const char* kCheckpointFile = "/container-statuses.json";
+// Its member beside those of a pod's status: "unhealthy" or "replaced", by the IDs of instances.
+constexpr const char* kRestartsKey = "restarts";
 
 // Orders the statuses of one container by age.
 auto progress_of(corev1::ContainerStatus status) {
@@ -107,11 +109,14 @@ std::vector<std::string> ContainerRecords::names() const {
 void ContainerRecords::observe(const std::string& sandbox_id, Observed& observed) const {
   for (const auto& [name, list] : instances_) {
     auto status = status_of(list.back().id);
-    if (!status || list.back().replaced) continue;
+    if (!status) continue;
+    const Restart restart = list.back().restart;
+    if (restart == Restart::replaced && status->state != runtime::ContainerState::running) continue;
     if (!sandbox_id.empty() && status->sandbox_id != sandbox_id) {
-      if (runs_in_new_sandbox(*pod_, name, *status)) continue;
+      if (restart != Restart::by_policy || runs_in_new_sandbox(*pod_, name, *status)) continue;
       observed.from_old_sandbox.insert(name);
     }
+    if (restart != Restart::by_policy) observed.must_restart.insert(name);
     observed.containers[name] = std::move(*status);
   }
 }
@@ -136,9 +141,9 @@ void ContainerRecords::add(const std::string& name, std::string id, int attempt)
   list.insert(later, Instance{std::move(id), attempt});
 }
 
-void ContainerRecords::mark_replaced(const std::string& name) {
+void ContainerRecords::mark(const std::string& name, Restart restart) {
   if (const auto it = instances_.find(name); it != instances_.end())
-    it->second.back().replaced = true;
+    it->second.back().restart = std::max(it->second.back().restart, restart);
 }
 
 Task<void> ContainerRecords::prune(std::string name) {
@@ -225,25 +230,40 @@ Task<api::Document<corev1::Pod>> ContainerRecords::restore() {
       }
     }
   }
+  if (!checkpoint) co_return pod;
+  for (const auto& [name, list] : instances_) {
+    const std::string& restart = (*checkpoint)[kRestartsKey][list.back().id].as_string();
+    if (!restart.empty())
+      mark(name, restart == "replaced" ? Restart::replaced : Restart::unhealthy);
+  }
   co_return pod;
 }
 
-Task<void> ContainerRecords::save(std::function<StatusPatch()> pod_status) {
+Task<void> ContainerRecords::save() {
+  Value restarts = Value::object();
   std::string states;
-  // Only a completed container is worth an fsync. Losing other changes lowers a restart count.
+  // Only whether a container has completed is worth an fsync. Losing other changes lowers a restart
+  // count.
   bool durable = false;
   for (const auto& [name, status] : all_newest()) {
     const bool exited = status.state == runtime::ContainerState::exited;
     states += status.id + (exited ? "-" : "+");
     durable = durable || (exited && !runs_in_new_sandbox(*pod_, name, status));
+    const Restart restart = instances_.at(name).back().restart;
+    if (restart == Restart::by_policy) continue;
+    const char* text = restart == Restart::replaced ? "replaced" : "unhealthy";
+    restarts.set(status.id, text);
+    states += text;
+    durable = durable || after_exit(*pod_, find_container(*pod_, name), 0) == AfterExit::no_restart;
   }
   if (states == saved_states_) co_return;
-  const StatusPatch current = pod_status();
+  const StatusPatch current = pod_status_();
   api::Document<corev1::PodStatus> lists;
   lists.edit()
       .set_init_container_statuses(current->init_container_statuses())
       .set_container_statuses(current->container_statuses())
       .set_ephemeral_container_statuses(current->ephemeral_container_statuses());
+  lists.edit().json().set(kRestartsKey, std::move(restarts));
   auto write = [directory = pod_directory(), json = api::to_json(lists.json()), durable] {
     return write_checkpoint(directory, json, durable);
   };

@@ -20,7 +20,16 @@ class ContainerRecords {
  public:
   using Statuses = std::map<std::string, runtime::ContainerStatus>;  // by container name
 
-  explicit ContainerRecords(ManagedPod& pod) : pod_(pod), ctx_(pod.context()) {}
+  // What follows the exit of an instance. A later value overrides an earlier one.
+  enum class Restart : std::uint8_t {
+    by_policy,
+    unhealthy,  // it restarts, and is reported like a container that has crashed
+    replaced,   // it starts over, like a container that has not run yet
+  };
+
+  // `pod_status` computes the status for the checkpoint.
+  ContainerRecords(ManagedPod& pod, std::function<StatusPatch()> pod_status)
+      : pod_(pod), ctx_(pod.context()), pod_status_(std::move(pod_status)) {}
 
   // These return copies of the runtime's current state.
   std::optional<runtime::ContainerStatus> newest(const std::string& name) const;
@@ -37,8 +46,9 @@ class ContainerRecords {
   int next_attempt(const std::string& name) const;
   // Records a new instance, or one that an earlier kubelet left.
   void add(const std::string& name, std::string id, int attempt);
-  // Makes the container start over, regardless of how its newest instance ended.
-  void mark_replaced(const std::string& name);
+  // Makes the container run again, however its newest instance ends. Call this and save() before
+  // stopping it: the next kubelet would take an exit code of 0 for completion.
+  void mark(const std::string& name, Restart restart);
   // Removes all but the two newest instances, with their files.
   Task<void> prune(std::string name);
   // Reads the termination message of each instance that has exited since the last call.
@@ -47,15 +57,14 @@ class ContainerRecords {
 
   // Returns the pod with the last known statuses of its containers.
   Task<api::Document<corev1::Pod>> restore();
-  // Writes the checkpoint if an instance was created or has exited since the last time, and only
-  // then calls `pod_status`.
-  Task<void> save(std::function<StatusPatch()> pod_status);
+  // Writes the checkpoint if an instance was created, was marked or has exited since the last time.
+  Task<void> save();
 
  private:
   struct Instance {
     std::string id;
     int attempt = 0;
-    bool replaced = false;
+    Restart restart = Restart::by_policy;
   };
 
   std::optional<runtime::ContainerStatus> status_of(const std::string& id) const;
@@ -65,6 +74,7 @@ class ContainerRecords {
 
   ManagedPod& pod_;
   const Context& ctx_;
+  std::function<StatusPatch()> pod_status_;
   std::map<std::string, std::vector<Instance>> instances_;    // by name; oldest first, not empty
   std::map<std::string, runtime::ContainerStatus> restored_;  // by ID; unknown to the runtime
   std::map<std::string, std::string> termination_messages_;   // by ID

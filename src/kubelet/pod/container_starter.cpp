@@ -40,7 +40,7 @@ std::size_t env_and_args_bytes(const runtime::ContainerConfig& config) {
 Task<TimePoint> ContainerStarter::start_all(std::vector<std::string> names) {
   TimePoint next = TimePoint::max();
   for (const std::string& name : names) {
-    if (pod_.stopping()) break;
+    if (pod_.ending()) break;
     const std::optional<TimePoint> retry_at = co_await start(name);
     if (retry_at) {
       next = std::min(next, *retry_at);
@@ -121,7 +121,7 @@ Task<std::optional<PullOutcome>> ContainerStarter::pull(std::string name) {
   const bool needs_pull = co_await std::move(checking);
   if (needs_pull) pod_.publish_status();
   Task<PullOutcome> pulling = ctx_.puller.ensure(pod_.ptr(), name);
-  co_return co_await race_for(std::move(pulling), pod_.wait_stopping());
+  co_return co_await race_for(std::move(pulling), pod_.wait_ending());
 }
 
 // The image that this container ran last. Using it without the registry gives the pod nothing that
@@ -148,7 +148,7 @@ Task<std::optional<PullError>> ContainerStarter::mount_image_volumes(std::string
                           TimePoint::max()};
     }
     Task<PullOutcome> pulling = ctx_.puller.ensure_volume(pod, name, volume);
-    const auto outcome = co_await race_for(std::move(pulling), pod_.wait_stopping());
+    const auto outcome = co_await race_for(std::move(pulling), pod_.wait_ending());
     if (!outcome) co_return PullError{"ContainerCreating", "", TimePoint::max()};
     if (!outcome->image) co_return outcome->problem;
     const runtime::Image& image = *outcome->image;
@@ -235,8 +235,8 @@ Task<void> ContainerStarter::report_blocked(std::string name) {
              "The container has not started after " + format_seconds(kSlowStart) +
                  "; the file system of a volume may be slow or not responding",
              name);
-  if (!pod_.stopping()) pod_.publish_status();
-  co_await pod_.wait_stopping();
+  if (!pod_.ending()) pod_.publish_status();
+  co_await pod_.wait_ending();
 }
 
 template <class T>
@@ -297,12 +297,13 @@ Task<void> ContainerStarter::run_post_start(corev1::Container container, std::st
   Task<Result<void>> running = run_hook(&pod_, container, container.lifecycle().post_start(), id,
                                         sandbox_.probe_address(), Duration(0));
   // A hook that never ends must not delay the termination of the pod.
-  const auto ended = co_await race_for(std::move(running), pod_.wait_stopping());
+  const auto ended = co_await race_for(std::move(running), pod_.wait_ending());
   if (!ended || *ended) co_return;
   const std::string& name = container.name();
   pod_.event("Warning", "FailedPostStartHook", "PostStartHook failed: " + ended->error().message,
              name);
-  co_await stopper_.stop_without_hook(name, id, pod_.grace_period());
+  Task<void> stopping = stopper_.stop_one(name, id, pod_.grace_period());
+  co_await std::move(stopping);
 }
 
 }  // namespace skiff::kubelet

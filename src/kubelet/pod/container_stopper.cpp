@@ -14,13 +14,15 @@ constexpr Duration kMinGracePeriod = 2s;
 const char* describe(Kill::Reason reason) {
   switch (reason) {
     case Kill::Reason::image_changed:
-      return "definition changed, will be restarted";
+      return "definition changed";
     case Kill::Reason::resized:
       return "resize requires restart";
     case Kill::Reason::startup_probe:
-      return "failed startup probe, will be restarted";
+      return "failed startup probe";
     case Kill::Reason::liveness_probe:
-      return "failed liveness probe, will be restarted";
+      return "failed liveness probe";
+    case Kill::Reason::unfinished:
+      return "has not stopped yet";
   }
   return "";
 }
@@ -36,29 +38,34 @@ std::optional<Duration> probe_grace_period(corev1::Container container, Kill::Re
 
 }  // namespace
 
-Task<void> ContainerStopper::stop_without_hook(std::string name, std::string id, Duration grace) {
-  return stop(std::move(name), std::move(id), grace, false);
+Task<void> ContainerStopper::wait_for_turn(int turn, Turns turns) {
+  while (*turns->begin() < turn) co_await pod_.wait_changed();
 }
 
 // As upstream, each attempt has the whole grace period: the last one may not have sent the signal.
-Task<void> ContainerStopper::stop(std::string name, std::string id, Duration grace,
-                                  bool with_hook) {
+Task<void> ContainerStopper::stop(Target target, Duration grace, Turns turns) {
+  const std::string& name = target.name;
+  const std::string& id = target.id;
   const PodPtr pod = pod_.ptr();
   const corev1::Container container = find_container(*pod, name);
   const corev1::LifecycleHandler hook = container.lifecycle().pre_stop();
   Clock& clock = *ctx_.env.clock;
+  bool with_hook = turns && hook.is_set();
   for (Backoff delays(1s, 10s);;) {
-    const TimePoint deadline = clock.now() + grace;
-    Duration rest = grace;
-    if (with_hook && hook.is_set() && grace > Duration(0)) {
+    const TimePoint start = clock.now();
+    if (with_hook) {
       auto running = run_hook(&pod_, container, hook, id, sandbox_.probe_address(), grace);
       const Result<void> done = co_await std::move(running);
       if (!done)
         pod_.event("Warning", "FailedPreStopHook", "PreStopHook failed: " + done.error().message);
       with_hook = !done && done.error().reason == runtime::kRuntimeFailed;
-      rest = deadline - clock.now();
     }
-    const Duration timeout = grace > Duration(0) ? std::max(rest, kMinGracePeriod) : Duration(0);
+    if (turns && target.turn > 0) {
+      Task<void> waiting = wait_for_turn(target.turn, turns);
+      co_await race(std::move(waiting), clock.sleep_until(start + grace));
+    }
+    const Duration used = std::chrono::floor<std::chrono::seconds>(clock.now() - start);
+    const Duration timeout = std::max(grace - used, kMinGracePeriod);
     const Result<void> stopped = co_await ctx_.runtime.stop_container(id, timeout);
     if (stopped) co_return;
     log::warn("kubelet", "failed to stop container",
@@ -72,23 +79,26 @@ Task<void> ContainerStopper::stop(std::string name, std::string id, Duration gra
 
 Task<void> ContainerStopper::kill(std::vector<Kill> kills) {
   for (const Kill& k : kills) {
-    pod_.event("Normal", "Killing", "Container " + k.name + " " + describe(k.reason), k.name);
-    const Duration grace =
-        probe_grace_period(find_container(*pod_, k.name), k.reason).value_or(pod_.grace_period());
-    co_await stop(k.name, k.id, grace);
-    // A container that could not be stopped is not replaced; the next sync tries again.
-    const auto status = ctx_.runtime.container_status(k.id);
-    if (status && status->state == runtime::ContainerState::running) continue;
-    prober_.forget(k.name);
-    if (k.replaces()) containers_.mark_replaced(k.name);
+    using Restart = ContainerRecords::Restart;
+    if (pod_.ending()) break;
+    const corev1::Container container = find_container(*pod_, k.name);
+    const bool restarts = k.replaces() || restarts_after_failed_probe(*pod_, container);
+    const Duration grace = probe_grace_period(container, k.reason).value_or(pod_.grace_period());
+    pod_.event("Normal", "Killing",
+               fmt::format("Container {} {}{}", k.name, describe(k.reason),
+                           restarts ? ", will be restarted" : ""),
+               k.name);
+    if (restarts) containers_.mark(k.name, k.replaces() ? Restart::replaced : Restart::unhealthy);
+    co_await containers_.save();
+    Task<void> stopping = stop_one(k.name, k.id, grace);
+    co_await std::move(stopping);
   }
 }
 
-Task<void> ContainerStopper::stop_and_count(std::string name, std::string id, Duration grace,
-                                            std::shared_ptr<int> remaining) {
-  Task<void> stopping = pod_.retry([&] { return stop(name, id, grace); });
+Task<void> ContainerStopper::take_turn(Target target, Duration grace, Turns turns) {
+  Task<void> stopping = pod_.retry([&] { return stop(target, grace, turns); });
   co_await std::move(stopping);
-  --*remaining;
+  turns->erase(turns->find(target.turn));
   pod_.notify_changed();
 }
 
@@ -97,45 +107,44 @@ std::ptrdiff_t ContainerStopper::count_ready() const {
       containers_.names(), [this](const std::string& name) { return prober_.health(name).ready; });
 }
 
+Task<void> ContainerStopper::stop_one(std::string name, std::string id, Duration grace) {
+  return stop_together({Target{std::move(name), std::move(id), 0}}, grace);
+}
+
 Task<void> ContainerStopper::stop_all() {
-  Duration applied_grace = pod_.grace_period();
-  const TimePoint deadline = ctx_.env.clock->now() + applied_grace;
-  const auto remaining = std::make_shared<int>(0);
-  const auto begin_stop = [&](const std::string& name, const std::string& id, Duration grace) {
-    ++*remaining;
-    pod_.tasks().spawn("stop " + name, stop_and_count(name, id, grace, remaining));
-  };
-  ContainerRecords::Statuses others = containers_.running();
-  std::vector<std::pair<std::string, std::string>> sidecars;  // names and IDs
+  prober_.keep_only_readiness();
+  std::map<std::string, int> turns;
+  int turn = static_cast<int>(pod_->spec().init_containers().size());
   for (const auto c : pod_->spec().init_containers()) {
-    if (!is_sidecar(c) || !others.contains(c.name())) continue;
-    sidecars.emplace_back(c.name(), others.extract(c.name()).mapped().id);
+    if (is_sidecar(c)) turns[c.name()] = turn--;
   }
-  for (const auto& [name, status] : others) {
+  std::vector<Target> targets;
+  for (const auto& [name, status] : containers_.running()) {
     pod_.event("Normal", "Killing", "Stopping container " + name, name);
-    begin_stop(name, status.id, applied_grace);
+    targets.push_back({name, status.id, turns[name]});
   }
+  return stop_together(std::move(targets), pod_.grace_period());
+}
+
+Task<void> ContainerStopper::stop_together(std::vector<Target> targets, Duration grace) {
+  const auto turns = std::make_shared<std::multiset<int>>();
+  for (const Target& target : targets) turns->insert(target.turn);
+  for (const Target& target : targets)
+    pod_.tasks().spawn("stop " + target.name, take_turn(target, grace, turns));
   auto ready = count_ready();
-  while (*remaining > 0 || !sidecars.empty()) {
-    if (*remaining == 0) {
-      const Duration rest = std::max<Duration>(deadline - ctx_.env.clock->now(), kMinGracePeriod);
-      begin_stop(sidecars.back().first, sidecars.back().second,
-                 std::min(rest, pod_.grace_period()));
-      sidecars.pop_back();
-      continue;
-    }
+  while (!turns->empty()) {
     // Keep reporting readiness while the pod terminates.
     const auto was_ready = std::exchange(ready, count_ready());
     if (ready != was_ready && !pod_.lifecycle().failure() && !api::is_pod_terminal(*pod_) &&
         !containers_.running().empty()) {
       pod_.publish_status();
     }
-    if (pod_.grace_period() < applied_grace) {
-      applied_grace = pod_.grace_period();
-      for (const auto& [name, status] : containers_.running()) {
-        pod_.tasks().spawn("shorten grace period of " + name,
-                           contain(ctx_.env, "kubelet", pod_->key().to_string(),
-                                   stop_without_hook(name, status.id, applied_grace)));
+    if (pod_.ending() && pod_.grace_period() < grace) {
+      grace = pod_.grace_period();
+      for (const Target& target : targets) {
+        pod_.tasks().spawn(
+            "shorten grace period of " + target.name,
+            contain(ctx_.env, "kubelet", pod_->key().to_string(), stop(target, grace, nullptr)));
       }
     }
     co_await pod_.wait_changed();

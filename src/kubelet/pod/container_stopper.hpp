@@ -4,6 +4,7 @@
 #pragma once
 
 #include <memory>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -24,17 +25,26 @@ class ContainerStopper {
 
   // Stops containers of a pod that keeps running, one after the other.
   Task<void> kill(std::vector<Kill> kills);
-  // Stops all containers at once, and then the sidecars in reverse order (KEP-753), within the
-  // pod's grace period. A second deletion may shorten it meanwhile.
+  // Stops all containers within the pod's grace period. All hooks start at once. Sidecars get their
+  // signals after the other containers have exited, in reverse order (KEP-753).
   Task<void> stop_all();
-  // Stops the instance `id` of a container, without its preStop hook.
-  Task<void> stop_without_hook(std::string name, std::string id, Duration grace);
+  // Stops the instance `id` of a container.
+  Task<void> stop_one(std::string name, std::string id, Duration grace);
 
  private:
-  Task<void> stop(std::string name, std::string id, Duration grace, bool with_hook = true);
-  // Runs stop() until it does not throw, then counts down `remaining` and wakes stop_all().
-  Task<void> stop_and_count(std::string name, std::string id, Duration grace,
-                            std::shared_ptr<int> remaining);
+  struct Target {
+    std::string name, id;
+    int turn = 0;  // its signal waits for the targets with lower turns
+  };
+  using Turns = std::shared_ptr<std::multiset<int>>;  // of the targets that have not stopped
+
+  // A deletion or an eviction of the pod may shorten `grace` meanwhile.
+  Task<void> stop_together(std::vector<Target> targets, Duration grace);
+  // Runs stop() until it does not throw, then removes the target's turn.
+  Task<void> take_turn(Target target, Duration grace, Turns turns);
+  Task<void> wait_for_turn(int turn, Turns turns);
+  // With null `turns`, it skips the hook and sends the signal at once.
+  Task<void> stop(Target target, Duration grace, Turns turns);
   std::ptrdiff_t count_ready() const;
 
   ManagedPod& pod_;

@@ -13,25 +13,27 @@ ManagedPod::ManagedPod(const Context& context, PodPtr pod, std::function<void()>
       refresh_trigger_(context.env),
       tasks_(context.env.executor) {}
 
-void ManagedPod::disrupt(std::string reason, std::string message, Duration grace) {
-  disruption_grace_ = std::min(grace, grace_period());
-  lifecycle_.fail({std::move(reason), std::move(message), true});
+void ManagedPod::fail(PodFailure failure, Duration grace) {
+  failure_grace_ = grace;
+  lifecycle_.fail(std::move(failure));
 }
 
-Task<void> ManagedPod::wait_stopping() {
-  while (!stopping()) co_await changed_.wait();
+Task<void> ManagedPod::wait_ending() {
+  while (!ending()) co_await changed_.wait();
 }
 
 Duration ManagedPod::grace_period() const {
-  if (removed_) return Duration(0);
-  if (suspend_grace_) return *suspend_grace_;
-  if (lifecycle_.failure() && lifecycle_.failure()->disrupted) return disruption_grace_;
+  // An earlier kubelet has already granted the grace period of a disruption that it began.
+  if (removed_ || (!failure_grace_ && lifecycle_.failure() && lifecycle_.failure()->disrupted))
+    return 1s;
+  Duration grace = 30s;
   if (const auto metadata = pod_->metadata(); metadata.has_deletion_grace_period_seconds()) {
-    return clamped_seconds(metadata.deletion_grace_period_seconds());
+    grace = clamped_seconds(metadata.deletion_grace_period_seconds());
+  } else if (pod_->spec().has_termination_grace_period_seconds()) {
+    grace = clamped_seconds(pod_->spec().termination_grace_period_seconds());
   }
-  const auto spec = pod_->spec();
-  if (!spec.has_termination_grace_period_seconds()) return 30s;
-  return clamped_seconds(spec.termination_grace_period_seconds());
+  grace = std::min({grace, suspend_grace_.value_or(grace), failure_grace_.value_or(grace)});
+  return std::max<Duration>(grace, 1s);
 }
 
 void ManagedPod::notify_changed() {

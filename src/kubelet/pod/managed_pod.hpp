@@ -35,11 +35,14 @@ class ManagedPod {
   void suspend(Duration grace) { suspend_grace_ = std::min(grace, grace_period()); }
   bool suspended() const noexcept { return suspend_grace_.has_value(); }
   // Fails the pod on behalf of the node, as for an eviction.
-  void disrupt(std::string reason, std::string message, Duration grace);
+  void fail(PodFailure failure, Duration grace);
   // Whether the pod is deleted, removed or suspended, which ends the sync loop.
   bool stopping() const { return removed_ || pod_->deleting() || suspended(); }
-  Task<void> wait_stopping();
-  // The time that containers get to exit. A later request to stop the pod can shorten it.
+  // Whether it is stopping or has failed, so that work towards starting containers is given up.
+  bool ending() const { return stopping() || !lifecycle_.active(); }
+  Task<void> wait_ending();
+  // The time that containers get to exit; at least a second, as upstream. A later request to stop
+  // the pod can shorten it.
   Duration grace_period() const;
 
   // Something that the pod depends on changed: requests a sync and a volume refresh, and ends
@@ -67,7 +70,7 @@ class ManagedPod {
   PodLifecycle lifecycle_;
   bool removed_ = false;
   std::optional<Duration> suspend_grace_;
-  Duration disruption_grace_{};  // zero if the disruption was restored from a checkpoint
+  std::optional<Duration> failure_grace_;
   Signal changed_;
   SyncTrigger sync_trigger_;
   SyncTrigger refresh_trigger_;

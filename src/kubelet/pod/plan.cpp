@@ -30,10 +30,15 @@ bool any_regular_exists(corev1::Pod pod, const Observed& observed) {
 bool any_regular_left(corev1::Pod pod, const Observed& observed) {
   for (const auto c : pod.spec().containers()) {
     const ContainerStatus* s = observed.container(c.name());
-    if (s == nullptr || s->state != ContainerState::exited || should_restart(pod, c, *s))
+    if (s == nullptr || s->state != ContainerState::exited || should_restart(pod, c, observed))
       return true;
   }
   return false;
+}
+
+std::string restart_policy_of(corev1::Pod pod, corev1::Container container) {
+  const auto own = container.restart_policy();
+  return own.empty() ? pod.spec().restart_policy().str() : own.str();
 }
 
 // Restart rules are described in KEP-5307.
@@ -76,7 +81,8 @@ bool may_replace_sandbox(corev1::Pod pod, const Observed& observed) {
       const ContainerStatus* s = observed.container(c.name());
       const bool sidecar = is_sidecar(c) && is_init_container(pod, c.name());
       if (s == nullptr || s->state == ContainerState::created || sidecar) continue;
-      if (restarts_after_sandbox_loss(pod, c, *s)) return true;
+      if (restarts_after_sandbox_loss(pod, c, *s) || observed.must_restart.contains(c.name()))
+        return true;
       any_ran = any_ran || !observed.from_old_sandbox.contains(c.name());
     }
   }
@@ -95,6 +101,8 @@ void plan_kill(corev1::Container container, const Observed& observed, Actions& a
     actions.kill.push_back({name, s->id, Kill::Reason::startup_probe});
   } else if (health != nullptr && health->failed_probe == ProbeType::liveness) {
     actions.kill.push_back({name, s->id, Kill::Reason::liveness_probe});
+  } else if (observed.must_restart.contains(name)) {
+    actions.kill.push_back({name, s->id, Kill::Reason::unfinished});
   }
 }
 
@@ -116,11 +124,7 @@ bool plan_init(corev1::Pod pod, const Observed& observed, Actions& actions) {
       continue;
     }
     if (initialized_before || exited_successfully(s)) continue;
-    if (is_running(s)) {
-      plan_kill(c, observed, actions);
-      return false;
-    }
-    actions.start.push_back(name);
+    if (!is_running(s)) actions.start.push_back(name);
     return false;
   }
   return true;
@@ -144,9 +148,7 @@ AfterExit after_exit(corev1::Pod pod, corev1::Container container, int exit_code
     const bool all = rule.action() == corev1::ContainerRestartRuleAction::kRestartAllContainers;
     return all ? AfterExit::restart_all : AfterExit::restart;
   }
-  const auto container_policy = container.restart_policy();
-  const std::string& policy =
-      container_policy.empty() ? pod.spec().restart_policy().str() : container_policy.str();
+  const std::string policy = restart_policy_of(pod, container);
   if (policy == "Never") return AfterExit::no_restart;
   // An init container that succeeded is done under any policy of the pod.
   const bool runs_to_completion =
@@ -155,8 +157,14 @@ AfterExit after_exit(corev1::Pod pod, corev1::Container container, int exit_code
   return exit_code != 0 ? AfterExit::restart : AfterExit::no_restart;
 }
 
-bool should_restart(corev1::Pod pod, corev1::Container container, const ContainerStatus& status) {
-  return after_exit(pod, container, status.exit_code) != AfterExit::no_restart;
+bool should_restart(corev1::Pod pod, corev1::Container container, const Observed& observed) {
+  const int exit_code = observed.containers.at(container.name()).exit_code;
+  return observed.must_restart.contains(container.name()) ||
+         after_exit(pod, container, exit_code) != AfterExit::no_restart;
+}
+
+bool restarts_after_failed_probe(corev1::Pod pod, corev1::Container container) {
+  return restart_policy_of(pod, container) != "Never";
 }
 
 bool runs_in_new_sandbox(corev1::Pod pod, const std::string& name, const ContainerStatus& status) {
@@ -169,7 +177,7 @@ bool init_failed(corev1::Pod pod, const Observed& observed) {
   return std::ranges::any_of(pod.spec().init_containers(), [&](corev1::Container c) {
     const ContainerStatus* s = observed.container(c.name());
     return s != nullptr && s->state == ContainerState::exited && s->exit_code != 0 &&
-           !should_restart(pod, c, *s);
+           !should_restart(pod, c, observed);
   });
 }
 
@@ -218,7 +226,7 @@ Actions plan(corev1::Pod pod, const Observed& observed) {
     const ContainerStatus* s = observed.container(name);
     plan_kill(c, observed, actions);
     if (s == nullptr || s->state == ContainerState::created ||
-        (s->state == ContainerState::exited && should_restart(pod, c, *s))) {
+        (s->state == ContainerState::exited && should_restart(pod, c, observed))) {
       actions.start.push_back(name);
     }
   }

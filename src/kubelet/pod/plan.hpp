@@ -23,6 +23,7 @@ struct Observed {
   std::map<std::string, runtime::ContainerStatus> containers;  // newest instance by name
   std::map<std::string, Health> health;                        // of running containers
   std::set<std::string> from_old_sandbox;  // containers that completed in an earlier sandbox
+  std::set<std::string> must_restart;      // being stopped, or stopped, in order to run again
 
   // Both return null if there is no entry.
   const runtime::ContainerStatus* container(const std::string& name) const;
@@ -31,7 +32,13 @@ struct Observed {
 
 // A running container to stop, in a pod that keeps running.
 struct Kill {
-  enum class Reason : std::uint8_t { image_changed, resized, startup_probe, liveness_probe };
+  enum class Reason : std::uint8_t {
+    image_changed,
+    resized,
+    startup_probe,
+    liveness_probe,
+    unfinished,  // an earlier attempt, perhaps by an earlier kubelet, did not stop it
+  };
   std::string name;
   std::string id;
   Reason reason = Reason::image_changed;
@@ -55,9 +62,10 @@ Actions plan(corev1::Pod pod, const Observed& observed);
 // the pod's (KEP-5307).
 enum class AfterExit : std::uint8_t { no_restart, restart, restart_all };
 AfterExit after_exit(corev1::Pod pod, corev1::Container container, int exit_code);
-// Whether a container that exited is to run again.
-bool should_restart(corev1::Pod pod, corev1::Container container,
-                    const runtime::ContainerStatus& status);
+// Whether a container that `observed` shows as exited is to run again.
+bool should_restart(corev1::Pod pod, corev1::Container container, const Observed& observed);
+// Whether a container that is killed for a failed probe runs again, whatever its exit code.
+bool restarts_after_failed_probe(corev1::Pod pod, corev1::Container container);
 // Whether a container runs again when its sandbox is replaced: init containers always, ephemeral
 // containers never, the others according to their restart policy.
 bool runs_in_new_sandbox(corev1::Pod pod, const std::string& name,

@@ -52,7 +52,7 @@ void set_state(api::Editor<corev1::ContainerState> state, corev1::Pod pod,
     // Before a restart, the state is waiting and the termination moves to lastState.
     const bool awaits_restart = !in.ended && waiting != in.waiting.end() &&
                                 !is_ephemeral(pod, container.name()) &&
-                                should_restart(pod, container, *s);
+                                should_restart(pod, container, in.observed);
     if (!awaits_restart) return set_terminated(state, *s, in);
   }
   if (waiting != in.waiting.end()) {
@@ -149,7 +149,7 @@ bool any_will_restart(corev1::Pod pod, const StatusInput& in) {
   for (const auto c : pod.spec().containers()) {
     const ContainerStatus* s = in.observed.container(c.name());
     // A container known only from a previous run is about to restart.
-    if (s == nullptr || should_restart(pod, c, *s)) return true;
+    if (s == nullptr || should_restart(pod, c, in.observed)) return true;
   }
   return false;
 }
@@ -165,7 +165,8 @@ std::string phase_of(corev1::Pod pod, const StatusInput& in, StatusList regular,
       ++running;
     } else if (terminated.is_set()) {
       ++ended;
-      if (terminated.exit_code() == 0) ++succeeded;
+      if (terminated.exit_code() == 0 && !in.observed.must_restart.contains(status.name()))
+        ++succeeded;
     } else if (status.last_state().terminated().is_set()) {
       ++ended;
     } else {

@@ -18,6 +18,7 @@ Task<void> PodWorker::load_checkpoints() {
   }
   const api::Document<corev1::Pod> last_known = co_await containers_.restore();
   if (lifecycle.terminal() || sandbox_.exists() || api::is_pod_terminal(*pod_)) co_return;
+  if (!observe().must_restart.empty()) co_return;
   if (auto ended = final_status_after_reboot(*last_known, ctx_.env.clock->wall())) {
     lifecycle.end_termination(std::move(*ended));
   }
@@ -81,6 +82,8 @@ Task<bool> PodWorker::clean_up() {
 Task<void> PodWorker::remove_from_node() {
   Clock& clock = *ctx_.env.clock;
   const std::string uid = pod_->uid();
+  // The pod may have been deleted while no kubelet ran, and its hooks need its address.
+  if (has_running_containers()) co_await sandbox_.restore();
   co_await stopper_.stop_all();
   ctx_.allocations.release(uid);
   co_await containers_.read_termination_messages();

@@ -89,9 +89,17 @@ void PodWorker::evict(std::string message, Duration grace) {
 }
 
 void PodWorker::terminate(std::string reason, std::string message, Duration grace) {
-  if (pod_.stopping() || !pod_.lifecycle().active()) return;
-  pod_.event("Warning", reason, message);
-  pod_.disrupt(std::move(reason), std::move(message), grace);
+  fail({std::move(reason), std::move(message), true}, grace);
+}
+
+void PodWorker::evict_for_limit(std::string message) {
+  fail({"Evicted", std::move(message), false}, Duration(0));
+}
+
+void PodWorker::fail(PodFailure failure, Duration grace) {
+  if (pod_.ending()) return;
+  pod_.event("Warning", failure.reason, failure.message);
+  pod_.fail(std::move(failure), grace);
   request_sync();
 }
 
@@ -194,8 +202,7 @@ Task<TimePoint> PodWorker::sync() {
   co_await containers_.read_termination_messages();
   // A pod that has ended saves its final status next, which includes that of its containers.
   if (!lifecycle.terminal() && (has_running_containers() || !plan(*pod_, observe()).finished)) {
-    Task<void> saving = containers_.save([this] { return status(false); });
-    co_await std::move(saving);
+    co_await containers_.save();
   }
   update_probes();
   Actions actions = plan(*pod_, observe());
@@ -276,7 +283,7 @@ Task<TimePoint> PodWorker::act(Actions actions) {
     next = std::min(next, co_await resize_.actuate());
     next = std::min(next, co_await starter_.start_all(actions.start));
   }
-  if (!pod_.stopping()) {
+  if (!pod_.ending()) {
     update_probes();
     publish_status();
   }
@@ -289,8 +296,10 @@ Task<Result<void>> PodWorker::create_sandbox() {
   if (sandbox_.exists()) {
     // A container that is interrupted here has not completed, even if it exits with 0.
     for (const auto& [name, status] : containers_.running()) {
-      if (runs_in_new_sandbox(*pod_, name, status)) containers_.mark_replaced(name);
+      if (runs_in_new_sandbox(*pod_, name, status))
+        containers_.mark(name, ContainerRecords::Restart::replaced);
     }
+    co_await containers_.save();
     co_await stopper_.stop_all();
     if (const Result<void> retired = co_await sandbox_.retire(&containers_); !retired) {
       pod_.event("Warning", "FailedKillPod",
@@ -324,7 +333,7 @@ Task<void> PodWorker::restart_all() {
   co_await stopper_.stop_all();
   co_await containers_.read_termination_messages();
   for (const std::string& name : containers_.names()) {
-    if (!is_ephemeral(*pod_, name)) containers_.mark_replaced(name);
+    if (!is_ephemeral(*pod_, name)) containers_.mark(name, ContainerRecords::Restart::replaced);
   }
 }
 

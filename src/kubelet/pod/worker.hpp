@@ -35,6 +35,8 @@ class PodWorker {
   void evict(std::string message, Duration grace = Duration(0));
   // Like evict(), with `reason` as the pod's status.reason.
   void terminate(std::string reason, std::string message, Duration grace);
+  // Evicts a pod that has exceeded its own storage limit, which is not a disruption.
+  void evict_for_limit(std::string message);
   // Stops the containers gracefully for a host shutdown and starts no more. Their exits are not
   // reported, so the pod continues after the boot as it does after a power failure.
   void suspend(Duration grace);
@@ -66,6 +68,7 @@ class PodWorker {
   Task<TimePoint> act(Actions actions);
   Task<Result<void>> create_sandbox();
   Task<void> restart_all();
+  void fail(PodFailure failure, Duration grace);
   void update_probes();
   TimePoint active_deadline() const;
   StatusPatch status(bool ended) const;
@@ -87,7 +90,7 @@ class PodWorker {
   const Context& ctx_;
   ManagedPod pod_;
   Prober prober_;
-  ContainerRecords containers_{pod_};
+  ContainerRecords containers_{pod_, [this] { return status(false); }};
   PodSandbox sandbox_{pod_};
   PodVolumes volumes_{pod_, sandbox_};
   ContainerStopper stopper_{pod_, sandbox_, containers_, prober_};
