@@ -1,12 +1,15 @@
 // Caches the objects that this node's pods use, such as ConfigMaps and Secrets. Each is watched by
 // name while in use, so the node sees changes without listing unrelated objects.
+// Namespaces share a bounded number of watches; objects without one are read once a minute.
 #pragma once
 
 #include <functional>
 #include <map>
 #include <memory>
+#include <set>
 #include <string>
 
+#include "skiff/base/shares.hpp"
 #include "skiff/client/informer.hpp"
 
 namespace skiff::kubelet {
@@ -16,7 +19,7 @@ class ObjectCache {
   ObjectCache(Env env, client::Client& client);
   ~ObjectCache();
 
-  // Called with the user's id when an object it holds has changed.
+  // Called with the user's id when an object it holds may have changed.
   void on_change(std::function<void(const std::string& user)> callback);
 
   // Declares that `user` (a pod's uid) uses this object; the first use starts the watch. A
@@ -25,16 +28,20 @@ class ObjectCache {
   // Ends all uses of `user`.
   void release(const std::string& user);
 
-  // Waits until the object's state is known. not_found when it does not exist.
+  // Waits until the object's state is known. not_found when it does not exist; timeout if the node
+  // cannot list it.
   Task<Result<api::ObjectPtr>> get(client::Ref ref);
   // The same for a reference without a name, which must be in use.
-  Task<std::vector<api::ObjectPtr>> list(client::Ref ref);
+  Task<Result<std::vector<api::ObjectPtr>>> list(client::Ref ref);
 
   Task<void> stop();
 
  private:
   struct Watched;
   static std::string key_of(const client::Ref& ref);
+  Task<Result<void>> wait_synced(Watched* watched);
+  void poll_for(const std::string& user);
+  Task<void> poll();
   void retire(std::shared_ptr<Watched> watched);
   static Task<void> shut_down(std::shared_ptr<Watched> watched);
 
@@ -42,6 +49,9 @@ class ObjectCache {
   client::Client& client_;
   std::function<void(const std::string&)> callback_;
   std::map<std::string, std::shared_ptr<Watched>> watched_;
+  Shares shares_;
+  std::set<std::string> polling_users_;  // of objects without a watch
+  TaskGroup poller_;
   TaskGroup retiring_;
 };
 

@@ -7,13 +7,38 @@
 namespace skiff::kubelet {
 
 Task<Result<void>> PodVolumes::set_up() {
-  return ctx_.volumes.set_up(pod_.ptr(), ctx_.sources(sandbox_.ip(), sandbox_.second_ip()));
+  // Each source costs a request, a token or a key, outside the pod's cgroup.
+  constexpr std::size_t kMaxSources = 2000;
+  std::size_t sources = 0;
+  for (const auto volume : pod_->spec().volumes()) sources += volume.projected().sources().size();
+  if (sources > kMaxSources) {
+    co_return invalid(fmt::format("the pod's projected volumes have {} sources; the limit is {}",
+                                  sources, kMaxSources));
+  }
+  auto setting_up =
+      ctx_.volumes.set_up(pod_.ptr(), ctx_.sources(sandbox_.ip(), sandbox_.second_ip()));
+  co_return co_await std::move(setting_up);
+}
+
+Task<void> PodVolumes::wait_abandoned() {
+  co_await pod_.wait_ending();
+  // A CSI driver would go on with a cancelled call, and could mount after the tear-down.
+  constexpr Duration kCsiCallAllowance = 2min;
+  if (ctx_.volumes.has_csi_volumes(pod_->uid()))
+    co_await ctx_.env.clock->sleep_for(kCsiCallAllowance);
+}
+
+Task<Result<void>> PodVolumes::set_up_unless_ending() {
+  const std::optional<Result<void>> done = co_await race_for(set_up(), wait_abandoned());
+  if (done) co_return *done;
+  co_return Error{Code::canceled, "the pod ended before its volumes were set up"};
 }
 
 Task<Result<void>> PodVolumes::mount(bool report_unavailable) {
   if (refresh_ == Refresh::running) co_return Result<void>();
   const TimePoint start_time = ctx_.env.clock->now();
-  const Result<void> mounted = co_await set_up();
+  const Result<void> mounted = co_await set_up_unless_ending();
+  if (!mounted && pod_.ending()) co_return mounted;
   record_volume_mount(ctx_.env, start_time, mounted.has_value());
   if (mounted) {
     start_refresh();
@@ -30,7 +55,7 @@ Task<Result<void>> PodVolumes::mount(bool report_unavailable) {
 }
 
 Task<void> PodVolumes::restore() {
-  const Result<void> restored = co_await set_up();
+  const Result<void> restored = co_await set_up_unless_ending();
   if (!restored) pod_.refresh_trigger().request();
   start_refresh();
 }

@@ -26,6 +26,9 @@ class PodVolumes {
   enum class Refresh : std::uint8_t { stopped, running, stopping };
 
   Task<Result<void>> set_up();
+  // Fails with canceled if the pod ends first.
+  Task<Result<void>> set_up_unless_ending();
+  Task<void> wait_abandoned();
   void start_refresh();
   Task<void> run_refresh();
   Task<void> refresh_loop();

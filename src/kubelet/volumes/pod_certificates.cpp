@@ -6,9 +6,9 @@
 #include "skiff/api/helpers/conditions.hpp"
 #include "skiff/api/selector.hpp"
 #include "skiff/base/backoff.hpp"
+#include "skiff/base/isolated_calls.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/client/resource.hpp"
-#include "skiff/pki/stub_request.hpp"
 
 namespace skiff::kubelet {
 namespace {
@@ -30,7 +30,7 @@ Task<Result<std::string>> read_trust_bundles(ObjectCache* objects, PodPtr pod,
   const client::Ref all_bundles = client::ref_of<ClusterTrustBundle>();
   objects->use(pod->uid(), all_bundles);
   auto listing = objects->list(all_bundles);
-  const std::vector<ObjectPtr> bundles = co_await std::move(listing);
+  SKIFF_CO_TRY(const std::vector<ObjectPtr> bundles, co_await std::move(listing));
   std::set<std::string> anchors;
   for (const ObjectPtr& object : bundles) {
     const ClusterTrustBundle bundle(object->root());
@@ -92,6 +92,16 @@ Task<Result<void>> PodCertificates::advance(PodPtr pod, corev1::PodCertificatePr
   co_return co_await std::move(polling);
 }
 
+// An RSA key can take seconds, so keys are made one at a time, and not on the shared threads. Only
+// one task of each namespace waits for `generating_`, which makes the namespaces take turns.
+Task<Result<pki::StubRequest>> PodCertificates::generate_key(std::string ns, std::string type) {
+  const KeyedMutex::Lock turn = co_await namespace_turns_.lock(ns);
+  const Mutex::Lock lock = co_await generating_.lock();
+  BlockingPool thread(IsolatedCalls(env_).is_inline() ? 0 : 1);
+  auto generate = [&type] { return pki::make_stub_request(type); };
+  co_return co_await thread.run(generate);
+}
+
 Task<Result<PodCertificates::Request>> PodCertificates::create_request(
     PodPtr pod, corev1::PodCertificateProjection source) {
   const corev1::PodSpec pod_spec = pod->spec();
@@ -100,8 +110,8 @@ Task<Result<PodCertificates::Request>> PodCertificates::create_request(
   SKIFF_CO_TRY(const ObjectPtr account, co_await std::move(reading_account));
   auto reading_node = client_.get(client::resources::kNodes.at("", pod_spec.node_name()));
   SKIFF_CO_TRY(const ObjectPtr node, co_await std::move(reading_node));
-  auto generate = [type = source.key_type()] { return pki::make_stub_request(type); };
-  SKIFF_CO_TRY(pki::StubRequest stub, co_await env_.blocking->run(std::move(generate)));
+  auto generating = generate_key(pod->ns(), source.key_type());
+  SKIFF_CO_TRY(pki::StubRequest stub, co_await std::move(generating));
 
   api::Document<PodCertificateRequest> request;
   const auto metadata = request.edit().metadata();

@@ -7,7 +7,10 @@
 
 #include "common/object_cache.hpp"
 #include "common/pod.hpp"
+#include "skiff/base/keyed_mutex.hpp"
+#include "skiff/base/mutex.hpp"
 #include "skiff/pki/certificate.hpp"
+#include "skiff/pki/stub_request.hpp"
 
 namespace skiff::kubelet {
 
@@ -49,11 +52,14 @@ class PodCertificates {
   Task<Result<void>> advance(PodPtr pod, corev1::PodCertificateProjection source,
                              Credential* credential);
   Task<Result<Request>> create_request(PodPtr pod, corev1::PodCertificateProjection source);
+  Task<Result<pki::StubRequest>> generate_key(std::string ns, std::string type);
   // Succeeds once the certificate is issued.
   Task<Result<void>> poll(std::string ns, Credential* credential);
 
   Env env_;
   client::Client& client_;
+  KeyedMutex namespace_turns_{env_.executor};
+  Mutex generating_{env_.executor};
   std::map<std::string, std::map<std::string, Credential>> pods_;  // by UID, then by projection
 };
 

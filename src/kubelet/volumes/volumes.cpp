@@ -282,6 +282,7 @@ Task<Result<void>> VolumeManager::set_up_from_api(PodPtr pod, corev1::Volume vol
       const Result<void> added =
           co_await add_projection(pod, volume, projection, sources, &content);
       if (complete) complete = added;
+      co_await yield();
       if (!added && !projection.has_pod_certificate()) break;
     }
     SKIFF_CO_CHECK(complete);
