@@ -25,10 +25,12 @@
 #include "skiff/client/http_client.hpp"
 #include "skiff/commands/commands.hpp"
 #include "skiff/pki/certificate.hpp"
+#include "skiff/process/data_dir.hpp"
 #include "skiff/process/data_ownership.hpp"
 #include "skiff/process/options.hpp"
 #include "skiff/process/process.hpp"
 #include "skiff/runtime/images.hpp"
+#include "skiff/runtime/recorded_images.hpp"
 #include "skiff/wellknown/forwarded_ports.hpp"
 
 namespace skiff::commands {
@@ -253,6 +255,8 @@ Task<Result<api::Value>> run_offline(Env env, std::string data_dir, NodeCall cal
   } else if (call.path == "/tag") {
     status = co_await store.tag(ref, new_name);
   } else {
+    const auto used = runtime::recorded_images(process::runtime_state_dir(data_dir));
+    store.set_in_use([used](const std::string& id) { return used.contains(id); });
     status = co_await store.remove(ref);
   }
   co_await store.stop();

@@ -247,6 +247,22 @@ Task<Result<T>> ContainerStarter::await_runtime_call(std::string name, Task<Resu
   co_return std::move(*result);
 }
 
+// Images are safe from removal only once a container has them. Removes the new container `id` if
+// one was removed before that.
+Task<Result<void>> ContainerStarter::confirm_images(std::string id) {
+  if (!ctx_.puller.has_layer_directories()) co_return Result<void>();
+  SKIFF_CO_TRY(const runtime::ContainerStatus created, ctx_.runtime.container_status(id));
+  std::vector<std::string> images = created.config.volume_images;
+  images.push_back(created.config.image_id);
+  for (const std::string& image : images) {
+    const Result<runtime::Image> found = co_await ctx_.puller.find_local(image);
+    if (found) continue;
+    SKIFF_CO_CHECK(co_await ctx_.runtime.remove_container(id));
+    co_return found.error();
+  }
+  co_return Result<void>();
+}
+
 Task<Result<void>> ContainerStarter::create_and_start(std::string name, runtime::Image image) {
   const PodPtr pod = pod_.ptr();
   const corev1::Container container = find_container(*pod, name);
@@ -267,6 +283,8 @@ Task<Result<void>> ContainerStarter::create_and_start(std::string name, runtime:
     const bool sub_path = id.error().reason == runtime::kInvalidSubPath;
     co_return report_failure(name, sub_path ? kConfigError : kCreateError, id.error());
   }
+  const Result<void> confirmed = co_await confirm_images(*id);
+  if (!confirmed) co_return report_failure(name, kCreateError, confirmed.error());
   pod_.event("Normal", "Created", "Container created", name);
   containers_.add(name, *id, attempt);
   resize_.set_actuated(container);

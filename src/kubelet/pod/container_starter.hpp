@@ -53,6 +53,7 @@ class ContainerStarter {
   template <class T>
   Task<Result<T>> await_runtime_call(std::string name, Task<Result<T>> call);
   Task<void> report_blocked(std::string name);
+  Task<Result<void>> confirm_images(std::string id);
   Task<void> link_log(std::string name);
   Task<void> run_post_start(corev1::Container container, std::string id);
   // Reports the error in the status and as an Event, and returns it.

@@ -10,6 +10,7 @@
 #include "cri/shim_client.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/linux/system.hpp"
+#include "skiff/runtime/recorded_images.hpp"
 
 namespace skiff::runtime {
 namespace {
@@ -162,6 +163,20 @@ void sweep_files(const Layout& layout, const std::set<std::string>& sandboxes,
 }
 
 }  // namespace
+
+std::set<std::string> recorded_images(const std::string& state_dir) {
+  const Layout layout{state_dir, "", ""};
+  std::set<std::string> images;
+  for (const std::string& sandbox : names_in(layout.sandboxes())) {
+    for (const std::string& id : names_in(layout.containers(sandbox))) {
+      const api::Value record = load_record(layout.container(sandbox, id) + "/container.json");
+      const ContainerConfig config = container_config(record["config"]);
+      images.insert(config.image_id);
+      images.insert(config.volume_images.begin(), config.volume_images.end());
+    }
+  }
+  return images;
+}
 
 void RuntimeImpl::load_exit_status(SandboxPtr sandbox, const std::string& id) {
   std::string dir = layout_.container(sandbox->status.id, id);

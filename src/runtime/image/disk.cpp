@@ -358,12 +358,18 @@ void ImageDisk::remove_compressed(const std::string& prefix) const {
   }
 }
 
-void ImageDisk::remove_layer(const std::string& diff_id) const {
+std::string ImageDisk::discard(const std::string& path) const {
+  struct stat s {};
+  const bool exists = ::lstat(path.c_str(), &s) == 0;
+  std::string trash = fmt::format("{}/ingest/removed-{}", root_, s.st_ino);
+  if (exists && ::rename(path.c_str(), trash.c_str()) != 0) remove_tree(path);  // a full disk
+  return trash;
+}
+
+std::string ImageDisk::discard_layer(const std::string& diff_id) const {
   remove_compressed(diff_id + ".");
   ::unlink(record_path(diff_id).c_str());
-  // Rename it first, so that an interrupted removal does not leave a partial layer.
-  const std::string trash_path = fmt::format("{}/ingest/removed-{}", root_, diff_id);
-  if (::rename(layer_path(diff_id).c_str(), trash_path.c_str()) == 0) remove_tree(trash_path);
+  return discard(layer_path(diff_id));
 }
 
 std::vector<std::string> ImageDisk::orphans(const std::vector<std::string>& layers,

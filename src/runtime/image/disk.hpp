@@ -72,7 +72,10 @@ class ImageDisk {
   Result<int> open_compressed(const LayerDigests& layer) const;
   void remove_compressed(const std::string& prefix = "") const;
 
-  void remove_layer(const std::string& diff_id) const;
+  // These move files out of the store at once, so that their names can be used again. They return
+  // the path to pass to remove_tree(), which can take long.
+  std::string discard(const std::string& path) const;
+  std::string discard_layer(const std::string& diff_id) const;
   // Returns the paths that a crash or an interrupted removal left. Partial downloads are included
   // only if last written before `oldest` (Unix time in seconds).
   std::vector<std::string> orphans(const std::vector<std::string>& layers,

@@ -154,7 +154,7 @@ Task<Result<NewLayer>> unpack_download(std::shared_ptr<Fetch> fetch, LayerDigest
     }
     return unpacked;
   };
-  auto unpacked = co_await state.env.blocking->run(std::move(unpack));
+  auto unpacked = co_await state.layer_threads().run(std::move(unpack));
   co_return unpacked;
 }
 

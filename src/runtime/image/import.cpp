@@ -125,7 +125,8 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
     pending_images.push_back(
         {image.config, image.manifest, image.parsed, *tags, {}, digest_names(image, *tags)});
   }
-  const Lease lease(self, all_layers);
+  auto leasing = lease_layers(all_layers);
+  const auto lease = co_await std::move(leasing);
   Task<void> verifying = verify_layers(all_layers, LayerCheck::content);
   co_await std::move(verifying);
   std::map<std::string, std::string> wanted;  // entry name to diff id

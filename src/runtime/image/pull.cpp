@@ -74,7 +74,8 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
                     fmt::format("corrupt image: its manifest has {} layers, its configuration {}",
                                 parsed->layers.size(), config_document->diff_ids.size())};
   }
-  const Lease lease(self, config_document->diff_ids);
+  auto leasing = lease_layers(config_document->diff_ids);
+  const auto lease = co_await std::move(leasing);
   Task<void> verifying = verify_layers(config_document->diff_ids, pull->check);
   co_await std::move(verifying);
   const auto work = std::make_shared<Fetch>(env.executor);

@@ -66,6 +66,12 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
     std::vector<std::string> layers_;
   };
 
+  // Waits for a removal that has already chosen its layers.
+  Task<std::unique_ptr<Lease>> lease_layers(std::vector<std::string> layers);
+  // For work that grows with the size of an image, which must not occupy the shared threads.
+  BlockingPool& layer_threads();
+  Task<void> remove_trees(std::vector<std::string> paths);
+
   // Index edits are serialized. Each modifies a copy, which is written to disk and then adopted.
   using Edit = std::function<Result<void>(ImageIndex&)>;
   Task<Result<void>> update_index(Edit edit);
@@ -114,6 +120,10 @@ struct ImageStore::State : std::enable_shared_from_this<ImageStore::State> {
   std::map<std::string, LayerOrigin> origins;     // of those among them that were pulled
   std::set<std::string> damaged;                  // layers
   Mutex index_mutex{env.executor};
+  // Held from the choice of unused layers until they have left layers/. Taken before index_mutex.
+  Mutex removal_mutex{env.executor};
+  Mutex builtin_mutex{env.executor};
+  std::optional<BlockingPool> layer_pool;                        // see layer_threads()
   std::map<std::string, Builtin> builtins;                       // by full tag
   std::map<std::string, Image> ready_builtins;                   // created, by full tag
   std::map<std::string, std::shared_ptr<Pull>> pulls;            // by reference and keyring

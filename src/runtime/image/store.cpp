@@ -40,6 +40,23 @@ ImageStore::State::Lease::~Lease() {
   }
 }
 
+Task<std::unique_ptr<ImageStore::State::Lease>> ImageStore::State::lease_layers(
+    std::vector<std::string> layers) {
+  const Mutex::Lock lock = co_await removal_mutex.lock();
+  co_return std::make_unique<Lease>(shared_from_this(), std::move(layers));
+}
+
+BlockingPool& ImageStore::State::layer_threads() {
+  if (!layer_pool) layer_pool.emplace(imports.is_inline() ? 0 : options.parallel_layers + 1);
+  return *layer_pool;
+}
+
+Task<void> ImageStore::State::remove_trees(std::vector<std::string> paths) {
+  const auto self = shared_from_this();
+  auto remove = [&paths] { std::ranges::for_each(paths, remove_tree); };
+  if (!paths.empty()) co_await layer_threads().run(remove);
+}
+
 std::vector<std::string> ImageStore::State::missing_layers(
     const std::vector<std::string>& diff_ids) const {
   std::vector<std::string> missing;
@@ -59,7 +76,7 @@ Task<void> ImageStore::State::verify_layers(std::vector<std::string> diff_ids, L
     std::erase_if(failed, [&](const std::string& id) { return target.is_intact(id, check); });
     return failed;
   };
-  std::set<std::string> found = co_await env.blocking->run(std::move(verify));
+  std::set<std::string> found = co_await layer_threads().run(std::move(verify));
   damaged.merge(found);
 }
 
@@ -112,11 +129,12 @@ Task<Result<Image>> ImageStore::State::add_image(PendingImage pending) {
   record.config = pending.parsed.config;
   if (!pending.manifest.empty()) record.manifest = sha256_hex(pending.manifest);
   const std::vector<std::string> generated = generated_layer_ids(pending.parsed.diff_ids);
-  const Lease lease(self, generated);
+  auto leasing = lease_layers(generated);
+  const auto lease = co_await std::move(leasing);
   auto generate = [target = disk, ids = pending.parsed.diff_ids] {
     return target.generate_layers(ids);
   };
-  SKIFF_CO_TRY(record.layers, co_await env.blocking->run(std::move(generate)));
+  SKIFF_CO_TRY(record.layers, co_await layer_threads().run(std::move(generate)));
   for (const auto& layer : record.layers) {
     if (std::ranges::count(generated, layer) != 0) unpacked[layer] = 0;
   }
@@ -154,6 +172,7 @@ Task<Result<Image>> ImageStore::State::add_image(PendingImage pending) {
 
 Task<void> ImageStore::State::remove_unused_layers() {
   const auto self = shared_from_this();
+  Mutex::Lock lock = co_await removal_mutex.lock();
   std::vector<std::string> dropped;
   Edit edit = [this, &dropped](ImageIndex& i) -> Result<void> {
     std::set<std::string> leased;
@@ -163,8 +182,6 @@ Task<void> ImageStore::State::remove_unused_layers() {
   };
   auto done = co_await update_index(std::move(edit));
   if (!done) co_return;
-  // A layer may have been referenced again while the index was being written.
-  std::erase_if(dropped, [this](const auto& id) { return leases.contains(id); });
   for (const auto& id : dropped) damaged.erase(id);
   for (auto it = unpacked.begin(); it != unpacked.end();) {
     const bool kept = leases.contains(it->first);
@@ -173,11 +190,13 @@ Task<void> ImageStore::State::remove_unused_layers() {
     if (!kept) origins.erase(it->first);
     it = kept ? std::next(it) : unpacked.erase(it);
   }
-  auto remove = [target = disk, dropped] {
-    for (const auto& id : dropped) target.remove_layer(id);
-    return true;
+  std::vector<std::string> trash;
+  auto discard = [target = disk, &dropped, &trash] {
+    for (const auto& id : dropped) trash.push_back(target.discard_layer(id));
   };
-  co_await env.blocking->run(std::move(remove));
+  co_await env.blocking->run(std::move(discard));
+  lock.reset();
+  co_await remove_trees(std::move(trash));
 }
 
 const std::string* ImageStore::State::builtin_tag(const std::string& ref) const {
@@ -201,6 +220,7 @@ const std::string* ImageStore::State::builtin_tag(const std::string& ref) const 
 
 Task<Result<Image>> ImageStore::State::builtin_image(std::string tag) {
   const auto self = shared_from_this();
+  const Mutex::Lock lock = co_await builtin_mutex.lock();
   if (const auto it = ready_builtins.find(tag); it != ready_builtins.end()) co_return it->second;
   const Builtin builtin = builtins.at(tag);
   struct BuiltLayer {
@@ -243,13 +263,7 @@ Task<Result<Image>> ImageStore::State::builtin_image(std::string tag) {
       unused_paths.push_back(disk.builtin_path(other));
     }
   }
-  if (!unused_paths.empty()) {
-    auto remove = [unused_paths] {
-      for (const auto& path : unused_paths) remove_tree(path);
-      return true;
-    };
-    co_await env.blocking->run(std::move(remove));
-  }
+  co_await remove_trees(std::move(unused_paths));
   co_return image;
 }
 
@@ -279,6 +293,7 @@ Task<Result<void>> ImageStore::open() {
         blobs.push_back(sha256_digest_hex(d.substr(d.find('@') + 1)));
     }
     found.orphans = disk.orphans(layers, blobs, day_ago.time_since_epoch().count());
+    for (std::string& path : found.orphans) path = disk.discard(path);
     return found;
   };
   auto found = co_await state->env.blocking->run(std::move(read));
@@ -288,14 +303,7 @@ Task<Result<void>> ImageStore::open() {
   state->index = std::move(found->index);
   state->opened = true;
   if (!found->orphans.empty()) {
-    auto sweep = [](std::shared_ptr<State> s, std::vector<std::string> orphans) -> Task<void> {
-      auto remove = [orphans = std::move(orphans)] {
-        for (const auto& path : orphans) remove_tree(path);
-        return true;
-      };
-      co_await s->env.blocking->run(std::move(remove));
-    };
-    state->group.spawn("image sweep", sweep(state, std::move(found->orphans)));
+    state->group.spawn("image sweep", state->remove_trees(std::move(found->orphans)));
   }
   co_return Result<void>{};
 }
@@ -321,6 +329,8 @@ Task<Result<Image>> ImageStore::resolve(std::string ref) {
     co_return std::move(image);
   }
   co_await state->refresh_shared();
+  // A removal that has found the image unused may still be writing the index.
+  const Mutex::Lock lock = co_await state->index_mutex.lock();
   const auto* shared = state->shared.index.find(ref, state->options.default_registry);
   if (shared != nullptr) co_return state->to_image(*shared, true);
   const auto* record = state->index.find(ref, state->options.default_registry);
