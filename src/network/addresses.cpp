@@ -25,12 +25,12 @@ Result<AddressPool> AddressPool::create(const netlink::Prefix& prefix) {
   return AddressPool(netlink::network_of(prefix), count - (v6 ? 1 : 2));
 }
 
-Result<IpAddress> AddressPool::allocate() {
+Result<IpAddress> AddressPool::allocate(const std::set<IpAddress>& avoid) {
   const std::uint64_t count = last_ - 1;
   for (std::uint64_t tried = 0; tried < count; ++tried) {
     const IpAddress candidate = netlink::nth_address(range_, next_);
     next_ = next_ == last_ ? 2 : next_ + 1;
-    if (taken_.insert(candidate).second) return candidate;
+    if (!avoid.contains(candidate) && taken_.insert(candidate).second) return candidate;
   }
   return Error{Code::unavailable,
                fmt::format("no IP addresses available in range set: {}-{}; delete pods on this "

@@ -21,8 +21,8 @@ class AddressPool {
   // broadcast are never allocated.
   static Result<AddressPool> create(const netlink::Prefix& prefix);
 
-  // Code::unavailable when none is free.
-  Result<netlink::IpAddress> allocate();
+  // Code::unavailable when none is free, apart from those in `avoid`.
+  Result<netlink::IpAddress> allocate(const std::set<netlink::IpAddress>& avoid = {});
   // Marks an address as allocated, even one outside the prefix. False if it already was.
   bool reserve(const netlink::IpAddress& address);
   void deallocate(const netlink::IpAddress& address);

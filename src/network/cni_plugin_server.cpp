@@ -222,13 +222,13 @@ ExtensibleNetwork::ExtensibleNetwork(Env env, client::InformerFactory& informers
   using api::corev1::Pod;
   client::ListOptions on_this_node;
   on_this_node.field_selector = "spec.nodeName=" + state_->options.node_name;
-  client::TypedInformer<Pod>(informers, on_this_node)
-      .add_handler([state = state_.get()](const api::Ptr<Pod>& before, const api::Ptr<Pod>& now) {
-        if (before || state->needed || !mounts_directory(*now, state->options.cni.config_dir))
-          return;
-        state->needed = true;
-        state->needed_changed.notify_all();
-      });
+  const client::TypedInformer<Pod> pods(informers, on_this_node);
+  builtin.avoid_addresses_of(pods.untyped());
+  pods.add_handler([state = state_.get()](const api::Ptr<Pod>& before, const api::Ptr<Pod>& now) {
+    if (before || state->needed || !mounts_directory(*now, state->options.cni.config_dir)) return;
+    state->needed = true;
+    state->needed_changed.notify_all();
+  });
 }
 
 ExtensibleNetwork::~ExtensibleNetwork() = default;

@@ -8,6 +8,7 @@
 #include "addresses.hpp"
 #include "busy.hpp"
 #include "links.hpp"
+#include "policy_model.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/base/mutex.hpp"
 
@@ -31,6 +32,7 @@ struct Network::State {
   std::map<std::string, PodAddress> pods;
   std::map<std::string, Sandbox> sandboxes;  // of the attached pods, to recreate their veth pairs
   std::set<std::string> busy;
+  client::Informer* node_pods = nullptr;  // may be null
 
   static PodAddress address_of(const VethOwner& owner) {
     PodAddress out{owner.addresses.front(), std::nullopt, host_interface(owner.sandbox_id)};
@@ -77,9 +79,16 @@ struct Network::State {
 
   // Allocates an address of each IP family, or none at all.
   Result<std::vector<IpAddress>> allocate() {
+    std::set<IpAddress> claimed;
+    if (node_pods != nullptr) {
+      for (const auto& [key, pod] : node_pods->all()) {
+        for (const IpAddress& a : claimed_addresses(api::corev1::Pod(pod->root())))
+          claimed.insert(a);
+      }
+    }
     std::vector<IpAddress> allocated;
     for (AddressPool& pool : pools) {
-      const Result<IpAddress> one = pool.allocate();
+      const Result<IpAddress> one = pool.allocate(claimed);
       if (!one) {
         deallocate(allocated);
         return one.error();
@@ -275,6 +284,8 @@ void Network::watch(TaskGroup& group) {
   if (state_->options.nftables) group.spawn("pod network ruleset watcher", state_->watch_ruleset());
 }
 
+void Network::avoid_addresses_of(client::Informer& pods) { state_->node_pods = &pods; }
+
 IpAddress Network::gateway() const {
   return state_->pools.empty() ? IpAddress{} : state_->pools.front().gateway();
 }
@@ -365,6 +376,10 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
       co_return Error{Code::unavailable,
                       "the pod network is not ready: this node has no pod CIDR yet"};
     }
+  }
+  if (state->node_pods != nullptr && !state->node_pods->synced() && !is_attached(sandbox_id)) {
+    constexpr Duration kPodListTimeout = 3s;  // static pods also start without a server
+    co_await race(state->node_pods->wait_synced(), state->env.clock->sleep_for(kPodListTimeout));
   }
   co_await state->wait_unlocked();
   const OperationGuard busy(state->busy, sandbox_id);

@@ -30,6 +30,13 @@ client::ListOptions on_node(const std::string& name) {
   return options;
 }
 
+// Includes the UID, because a deleted pod can still run beside its successor. A mirror pod has the
+// key of its static pod.
+NamespacedName local_key(Pod pod) {
+  const std::string& mirrored = pod.annotations()["kubernetes.io/config.mirror"];
+  return {pod.ns(), pod.name() + "/local/" + (mirrored.empty() ? pod.uid() : mirrored)};
+}
+
 // The source addresses of a node's host traffic: its node IPs and the first address of each pod
 // CIDR.
 std::vector<IpAddress> node_source_addresses(Node node) {
@@ -98,7 +105,7 @@ struct PolicyController::State {
   std::shared_ptr<NftConnection> kernel = std::make_shared<NftConnection>();
   nft::RulesetWatcher watcher;
   std::optional<nft::Check> due_check;
-  // Addresses of local pods. These are always current, unlike the pod status.
+  // Addresses of local pods, by local_key(). These are always current, unlike the pod status.
   std::map<NamespacedName, std::vector<IpAddress>> addresses;
   bool active = false;  // the table exists, and all pods are watched
   bool dirty = true, rebuild = true;
@@ -162,13 +169,11 @@ struct PolicyController::State {
       mark_dirty();
     });
     local_pods.add_handler([this](const Ptr<Pod>& before, const Ptr<Pod>& now) {
-      const NamespacedName key = (now ? now : before)->key();
-      // A static pod keeps running when its mirror pod is deleted.
-      if (!now && before->annotations().contains("kubernetes.io/config.mirror") &&
-          addresses.contains(key))
-        return;
-      if (!now) addresses.erase(key);
-      update_local(key, now);
+      // A pod outlives its object after a forced deletion, and a static pod its mirror pod.
+      const bool gone = before && (!now || local_key(*before) != local_key(*now));
+      if (gone && !addresses.contains(local_key(*before)))
+        update_local(local_key(*before), nullptr);
+      if (now) update_local(local_key(*now), now);
     });
     for (const IpAddress& address : options.cluster_dns) {
       set_virtual_pod({"kube-system", "the node's DNS server"}, address, dns_server(address));
@@ -368,16 +373,23 @@ Task<Result<void>> PolicyController::protect(api::ObjectPtr object,
   State& s = *state_;
   const Ptr<Pod> pod(std::move(object));
   if (!s.options.nftables) co_return co_await s.require_no_policy(pod);
+  const NamespacedName key = local_key(*pod);
   for (auto it = s.addresses.begin(); it != s.addresses.end();) {
-    const bool reassigned = it->first != pod->key() &&
-                            std::ranges::find_first_of(it->second, addresses) != it->second.end();
+    const bool reassigned =
+        it->first != key && std::ranges::find_first_of(it->second, addresses) != it->second.end();
     if (reassigned) {
       for (PolicyTable& table : s.tables) table.set_pod(it->first, std::nullopt, true);
     }
     it = reassigned ? s.addresses.erase(it) : std::next(it);
   }
-  s.addresses[pod->key()] = std::move(addresses);
-  s.update_local(pod->key(), pod);
+  s.addresses[key] = addresses;
+  s.update_local(key, pod);
+  // A CNI plugin, or a node without its server, can assign an address that a status still shows.
+  for (const Ptr<Pod>& other : s.local_pods.all()) {
+    const std::vector<IpAddress> claimed = claimed_addresses(*other);
+    if (std::ranges::find_first_of(claimed, addresses) != claimed.end())
+      s.update_local(local_key(*other), other);
+  }
   const std::uint64_t target = s.generation;
   Task<Result<void>> waiting = s.wait_applied(target);
   const Result<void> ok = co_await with_timeout(*s.env.clock, kPolicySyncTimeout,
@@ -385,6 +397,11 @@ Task<Result<void>> PolicyController::protect(api::ObjectPtr object,
   if (ok) co_return ok;
   co_return Error{Code::unavailable, "failed to enforce network policies" +
                                          (s.failure.empty() ? "" : ": " + s.failure)};
+}
+
+void PolicyController::release(const api::ObjectPtr& pod) {
+  const NamespacedName key = local_key(Pod(pod->root()));
+  if (state_->addresses.erase(key) > 0) state_->update_local(key, nullptr);
 }
 
 }  // namespace skiff::network

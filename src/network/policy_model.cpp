@@ -81,7 +81,11 @@ void add_rule(api::ListView<networkingv1::NetworkPolicyPeer> peers,
   if (!rule.ports.empty() || ports.empty()) rules.push_back(std::move(rule));
 }
 
-std::vector<IpAddress> pod_ips(corev1::PodStatus status) {
+}  // namespace
+
+std::vector<IpAddress> claimed_addresses(corev1::Pod pod) {
+  if (api::is_pod_terminal(pod) || pod.spec().host_network()) return {};
+  const corev1::PodStatus status = pod.status();
   std::vector<IpAddress> out;
   for (const auto entry : status.pod_ips()) {
     if (const auto address = IpAddress::parse(entry.ip())) out.push_back(*address);
@@ -90,8 +94,6 @@ std::vector<IpAddress> pod_ips(corev1::PodStatus status) {
   if (out.empty() && primary) out.push_back(*primary);
   return out;
 }
-
-}  // namespace
 
 std::string PolicyPods::to_string() const {
   const auto text = [](const LabelSelector& s) {
@@ -125,8 +127,7 @@ Policy parse_policy(NetworkPolicy document) {
 }
 
 std::optional<PolicyPod> policy_pod(corev1::Pod pod, bool v6, const std::vector<IpAddress>& given) {
-  if (api::is_pod_terminal(pod) || pod.spec().host_network()) return std::nullopt;
-  const auto addresses = given.empty() ? pod_ips(pod.status()) : given;
+  const auto addresses = given.empty() ? claimed_addresses(pod) : given;
   const auto address = std::ranges::find(addresses, v6, &IpAddress::v6);
   if (address == addresses.end()) return std::nullopt;
   PolicyPod p{*address, pod.labels().json(), {}, pod.uid()};

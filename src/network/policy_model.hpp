@@ -78,5 +78,7 @@ PolicyPod dns_server(const IpAddress& address);
 // terminated or has no such address. `given` supplies addresses not yet in its status.
 std::optional<PolicyPod> policy_pod(api::corev1::Pod pod, bool v6,
                                     const std::vector<IpAddress>& given = {});
+// The addresses in the status of a pod that uses the pod network and has not ended.
+std::vector<IpAddress> claimed_addresses(api::corev1::Pod pod);
 
 }  // namespace skiff::network

@@ -361,6 +361,26 @@ TEST_CASE("a late event from before a pod was scheduled does not end its isolati
   CHECK_FALSE(g.reaches("c", "a"));
 }
 
+TEST_CASE("a new pod does not get the rights of a pod whose status shows an address") {
+  SKIP_UNLESS_ABLE();
+  PolicyFixture g;
+  const std::string next = "10.42.0.6";
+  g.create(client::resources::kPods,
+           "{metadata: {namespace: red, name: stuck}, spec: {nodeName: node}, status: {podIP: " +
+               next + "}}");
+  g.apply("red", "own", "podSelector: {}, ingress: [{from: [{podSelector: {}}]}]");
+  SECTION("the address is not allocated") {
+    g.network.avoid_addresses_of(g.informers.get(client::resources::kPods));
+    g.add_pod("blue", "e");
+    CHECK(g.pod("e").address != next);
+  }
+  SECTION("or else it has only its new owner") {
+    g.add_pod("blue", "e");
+    CHECK(g.pod("e").address == next);
+  }
+  CHECK_FALSE(g.reaches("e", "a"));
+}
+
 TEST_CASE("a large Service does not affect others") {
   SKIP_UNLESS_ABLE();
   lab::Cluster c;

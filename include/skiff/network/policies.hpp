@@ -44,6 +44,8 @@ class PolicyController {
   // Installs the rules for a pod that has just got its addresses and sent nothing yet. Fails with
   // unavailable if they are not installed within ten seconds.
   Task<Result<void>> protect(client::ObjectPtr pod, std::vector<netlink::IpAddress> addresses);
+  // Call when the pod has lost its addresses. Until then its rules stay, even if it is deleted.
+  void release(const client::ObjectPtr& pod);
 
  private:
   struct State;

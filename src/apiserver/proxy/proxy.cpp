@@ -5,6 +5,7 @@
 #include "proxy/bodies.hpp"
 #include "proxy/headers.hpp"
 #include "proxy/upgrade.hpp"
+#include "skiff/api/helpers/pod.hpp"
 #include "skiff/apiserver/bodies.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/http/addresses.hpp"
@@ -90,6 +91,8 @@ Result<std::string> ProxyHandler::pod_url(const Context& c) const {
   SKIFF_TRY(ProxyTarget to, ProxyTarget::parse(c.info.name, "pod"));
   SKIFF_TRY(const registry::ItemPtr item, registry_.get({c.resource, c.info.ns, to.name, ""}));
   const api::Ptr<corev1::Pod> pod(registry::object_of(item));
+  if (api::is_pod_terminal(*pod))
+    return bad_request("the pod has ended, and another pod may have its address");
   const auto serving = pod->spec().containers().find_if([](auto c) { return !c.ports().empty(); });
   if (to.port.empty() && serving.is_set())
     to.port = std::to_string(serving.ports()[0].container_port());
@@ -106,6 +109,7 @@ bool ProxyHandler::is_pod_address(const std::string& ns, corev1::EndpointAddress
   const auto item = registry_.get({api::find_resource("", "v1", "pods"), ns, target.name(), ""});
   if (!item) return false;
   const api::Ptr<corev1::Pod> pod(registry::object_of(*item));
+  if (api::is_pod_terminal(*pod)) return false;
   return std::ranges::any_of(pod->status().pod_ips(),
                              [&](auto ip) { return ip.ip() == address.ip(); });
 }

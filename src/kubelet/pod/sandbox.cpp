@@ -135,7 +135,7 @@ Task<Result<void>> PodSandbox::run() {
   if (attached) co_return attached;
   // A sandbox that cannot be removed now is retired by the next attempt.
   const std::string failed = id_;
-  Result<void> removed = co_await ctx_.network->detach(failed);
+  Result<void> removed = co_await detach_network(failed);
   if (removed) removed = co_await ctx_.runtime.remove_sandbox(failed);
   if (removed) {
     id_.clear();
@@ -155,9 +155,15 @@ Task<Result<void>> PodSandbox::attach_network() {
   co_return Result<void>();
 }
 
+Task<Result<void>> PodSandbox::detach_network(std::string id) {
+  SKIFF_CO_CHECK(co_await ctx_.network->detach(id));
+  if (ctx_.options.policies != nullptr) ctx_.options.policies->release(pod_.ptr().object());
+  co_return Result<void>();
+}
+
 Task<Result<void>> PodSandbox::retire(const ContainerRecords* containers) {
   const std::string old = id_;
-  if (ctx_.network != nullptr) SKIFF_CO_CHECK(co_await ctx_.network->detach(old));
+  if (ctx_.network != nullptr) SKIFF_CO_CHECK(co_await detach_network(old));
   SKIFF_CO_CHECK(co_await ctx_.runtime.stop_sandbox(old));
   id_.clear();
   retired_.push_back(old);
@@ -183,7 +189,7 @@ Task<bool> PodSandbox::stop() {
   const std::string id = id_;
   Result<void> detached;
   if (ctx_.network != nullptr && !pod_->spec().host_network())
-    detached = co_await ctx_.network->detach(id);
+    detached = co_await detach_network(id);
   const Result<void> stopped =
       co_await measure_runtime(ctx_.env, "stop_podsandbox", ctx_.runtime.stop_sandbox(id));
   if (!stopped) {

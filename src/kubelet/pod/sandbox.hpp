@@ -45,6 +45,7 @@ class PodSandbox {
   Task<Result<std::string>> runtime_handler();
   Task<Result<void>> run();
   Task<Result<void>> attach_network();
+  Task<Result<void>> detach_network(std::string id);
   Task<Result<void>> enforce_network_policies(network::PodAddress address);
   void set_address(const network::PodAddress& address);
 
