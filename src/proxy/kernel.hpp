@@ -1,10 +1,8 @@
 // The service proxy's netlink calls. All block.
 #pragma once
 
-#include <algorithm>
 #include <memory>
 #include <optional>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -57,19 +55,5 @@ struct Kernel {
     return delete_stale(*conntrack, v6, frontends);
   }
 };
-
-// The host's addresses in `ranges` that can serve node ports, sorted.
-inline Result<std::vector<IpAddress>> host_addresses_in(const std::vector<Prefix>& ranges) {
-  SKIFF_TRY(auto route, netlink::Route::open());
-  SKIFF_TRY(const auto addresses, route.addresses());
-  const Prefix link_local = *Prefix::parse("fe80::/10");
-  std::set<IpAddress> out;
-  for (const netlink::LinkAddress& entry : addresses) {
-    const IpAddress& a = entry.prefix.address;
-    if (a.v6 && (a.loopback() || link_local.contains(a))) continue;
-    if (std::ranges::any_of(ranges, [&](const Prefix& r) { return r.contains(a); })) out.insert(a);
-  }
-  return std::vector(out.begin(), out.end());
-}
 
 }  // namespace skiff::proxy

@@ -9,6 +9,7 @@
 
 #include "healthz.hpp"
 #include "kernel.hpp"
+#include "owner_tracker.hpp"
 #include "programming_latency.hpp"
 #include "skiff/base/activity.hpp"
 #include "skiff/base/backoff.hpp"
@@ -108,7 +109,6 @@ struct Proxy::State {
         apiserver_connections(e),
         changed(e.executor),
         idle(e.executor) {
-    if (!options.node_port_ranges.empty()) local_node.node_port_ips.emplace();
     if (!options.userspace) return;
     userspace_proxy = std::make_unique<UserspaceProxy>(e, options.cluster_cidr);
     nodes.emplace(factory);
@@ -120,6 +120,7 @@ struct Proxy::State {
   TypedInformer<EndpointSlice> slices;
   TypedInformer<Pod> pods;   // on this node
   TypedInformer<Node> node;  // only this node
+  OwnerTracker owners{env, options, services, slices, pods};
   HealthPorts health;
   Healthz healthz;
   std::vector<Table> tables;  // one per IP family
@@ -223,7 +224,7 @@ struct Proxy::State {
   Task<void> watch_ruleset();
   Task<void> watch_sysctls();
   Task<void> watch_links();
-  Task<void> read_node_port_ips();
+  Task<void> update_owners();
   Task<void> verify();
   Task<void> sync_userspace();
   Task<void> update_services();
@@ -248,6 +249,7 @@ Task<void> Proxy::State::watch_sysctls() {
   for (;;) {
     co_await env.clock->sleep_for(kSysctlPeriod);
     if (statistics.rebuilds == 0 || !failure.empty()) continue;
+    if (owners.needs_listeners()) co_await update_owners();
     const bool localnet = options.localhost_node_ports && !tables.front().v6();
     auto work = [localnet] { return apply_sysctls(localnet, false); };
     const std::vector<std::string> restored = co_await env.blocking->run(std::move(work));
@@ -257,14 +259,9 @@ Task<void> Proxy::State::watch_sysctls() {
   }
 }
 
-Task<void> Proxy::State::read_node_port_ips() {
-  if (options.node_port_ranges.empty()) co_return;
-  auto work = [ranges = options.node_port_ranges] { return host_addresses_in(ranges); };
-  Result<std::vector<IpAddress>> found = co_await env.blocking->run(std::move(work));
-  if (!found) throw std::runtime_error(found.error().message);
-  LocalNode next = local_node;
-  next.node_port_ips = std::move(*found);
-  set_local_node(std::move(next));
+Task<void> Proxy::State::update_owners() {
+  co_await owners.read_host();
+  set_local_node(owners.apply(local_node));
 }
 
 // The userspace proxy verifies its link in every sync.
@@ -277,7 +274,7 @@ Task<void> Proxy::State::watch_links() {
   for (;;) {
     co_await (*monitor)->next();
     co_await env.clock->sleep_for(kLinkEventDelay);
-    co_await read_node_port_ips();
+    co_await update_owners();
     if (!userspace_proxy) continue;
     rebuild = true;
     changed.notify_all();
@@ -360,6 +357,7 @@ Task<std::size_t> Proxy::State::update_service(const NamespacedName* key) {
 
 // Writes all pending changes in one transaction per IP family. False if the kernel refused one.
 Task<bool> Proxy::State::sync() {
+  if (owners.take_changed()) co_await update_owners();
   latency.sync_started();
   co_await update_services();
   update_pods();
@@ -519,7 +517,6 @@ Task<void> Proxy::State::sync_loop() {
   co_await services.wait_synced();
   co_await slices.wait_synced();
   co_await pods.wait_synced();
-  co_await read_node_port_ips();
   if (userspace_proxy) {
     co_await nodes->wait_synced();
     auto work = [kernel = kernel, name = options.table] { kernel->remove_table(name); };
@@ -563,9 +560,7 @@ Proxy::~Proxy() = default;
 
 void Proxy::start(TaskGroup& group) {
   group.spawn("proxy", state_->run());
-  if (state_->options.userspace || !state_->options.node_port_ranges.empty()) {
-    group.spawn("proxy link watcher", state_->watch_links());
-  }
+  group.spawn("proxy link watcher", state_->watch_links());
   if (state_->options.userspace) return;
   group.spawn("proxy ruleset watcher", state_->watch_ruleset());
   group.spawn("proxy sysctl watcher", state_->watch_sysctls());

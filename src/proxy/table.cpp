@@ -159,12 +159,11 @@ void Table::record_udp(const PodPort& port, bool live) {
 
 void Table::update_pod(const api::NamespacedName& key, corev1::Pod pod) {
   std::vector<HostPort> wanted = host_ports(pod, v6_);
-  // The scheduler avoids these ports, but a pod can name its node.
-  const auto is_reserved = [&](const HostPort& p) {
-    return node_.reserved_ports.contains({p.protocol, p.port});
-  };
-  if (std::erase_if(wanted, is_reserved) > 0) {
-    log::warn("proxy", "ignoring a host port that skiff itself uses", {{"pod", key.to_string()}});
+  if (std::erase_if(wanted, [&](const HostPort& p) { return !node_.serves(p); }) > 0) {
+    log::warn(
+        "proxy",
+        "ignoring a host port that skiff or a Service uses, or whose hostIP is not this node's",
+        {{"pod", key.to_string()}});
   }
   std::vector<PodPort>& known = pods_[key];
   const bool same = std::equal(known.begin(), known.end(), wanted.begin(), wanted.end(),
@@ -209,15 +208,22 @@ void Table::update(const api::NamespacedName& key, corev1::Service service,
     }
   }
   const SlicePorts slice_ports = index_ports(slices);
+  bool complete = true;
   for (auto& spec : wanted) {
     auto [it, inserted] = ports_.try_emplace(spec.id());
     if (inserted) {
       it->second.cluster.id = next_pool_++;
       it->second.local.id = next_pool_++;
     }
-    node_.adapt(spec);
+    complete = node_.adapt(spec, slice_ports) && complete;
     it->second.spec = std::move(spec);
     update_port(it->second, slice_ports);
+  }
+  if (!complete) {
+    log::warn(
+        "proxy",
+        "ignoring an external address and port that skiff, the host, a pod or another Service uses",
+        {{"service", key.to_string()}});
   }
   update_health(key, ids);
   if (ids.empty()) {
