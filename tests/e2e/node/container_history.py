@@ -177,5 +177,13 @@ def flood():
     check(numbers == list(range(numbers[0], 200001)), "the kept lines are not the last ones, in order")
 
 
-STEPS = [start, reboots, the_end_of_a_pod_is_synced_once, previous_log_during_back_off, flood, a_stopped_node_keeps_the_images_of_its_containers, an_address_has_one_owner]
+STEPS = [
+    start,
+    reboots,
+    the_end_of_a_pod_is_synced_once,
+    previous_log_during_back_off,
+    flood,
+    a_stopped_node_keeps_the_images_of_its_containers,
+    an_address_has_one_owner,
+]
 raise SystemExit(harness.run_steps("container_history", STEPS, testbed))

@@ -123,7 +123,8 @@ TEST_CASE("a new image does not interrupt an init container") {
 }
 
 TEST_CASE("a probe's initial delay counts from the start of the container") {
-  Node node("{" + app(", livenessProbe: {exec: {command: [check]}, initialDelaySeconds: 60}") + "}");
+  Node node("{" + app(", livenessProbe: {exec: {command: [check]}, initialDelaySeconds: 60}") +
+            "}");
   node.start();
   node.loop.run(50s);
   node.restart_kubelet();
@@ -162,8 +163,10 @@ TEST_CASE("an eviction interrupts a postStart hook, and sends the stop signal") 
 }
 
 TEST_CASE("the preStop hook runs after a failed postStart hook") {
-  Node node("{restartPolicy: Never, " +
-            app(", lifecycle: {postStart: {exec: {command: [hi]}}, preStop: {exec: {command: [bye]}}}") + "}");
+  Node node(
+      "{restartPolicy: Never, " +
+      app(", lifecycle: {postStart: {exec: {command: [hi]}}, preStop: {exec: {command: [bye]}}}") +
+      "}");
   node.runtime.exec_exit_code = 1;
   node.start();
   CHECK(node.runtime.history == History{"run a", "exec a hi", "exec a bye", "stop a"});
@@ -177,7 +180,8 @@ TEST_CASE("a container does not start if its image was removed during its creati
   std::ofstream(directory + "/c.json")
       << R"({"config":{"Cmd":["x"]},"rootfs":{"type":"layers","diff_ids":[]}})";
   REQUIRE(std::system(("cd " + directory + " && tar cf i.tar manifest.json c.json").c_str()) == 0);
-  node.tasks.group.spawn("import", expect_success(node.images.import_archive(directory + "/i.tar")));
+  node.tasks.group.spawn("import",
+                         expect_success(node.images.import_archive(directory + "/i.tar")));
   node.loop.run();
   node.runtime.create_duration = 1s;
   node.start();
@@ -190,7 +194,8 @@ TEST_CASE("a container does not start if its image was removed during its creati
 TEST_CASE("a deleted pod requests no more certificates") {
   REQUIRE(api::emulate({.release = {37}}).has_value());
   const ScopeExit restore([] { CHECK(api::emulate({}).has_value()); });
-  Node node(projecting(50, "{podCertificate: {signerName: a.io/s, keyType: ED25519, keyPath: k#}}"));
+  Node node(
+      projecting(50, "{podCertificate: {signerName: a.io/s, keyType: ED25519, keyPath: k#}}"));
   for (const client::Ref& ref : {client::resources::kServiceAccounts.at("default", "sa"),
                                  client::resources::kNodes.at("", "n1")}) {
     REQUIRE(node.api.create_now(ref, yaml("{metadata: {name: " + ref.name + "}}")).has_value());
