@@ -74,8 +74,8 @@ struct PolicyPod {
 
 PolicyPod dns_server(const IpAddress& address);
 
-// Returns the pod with its address of one family, or nullopt if it uses the host network, has
-// terminated or has no such address. `given` supplies addresses not yet in its status.
+// Returns the pod with its address of one family, or nullopt if it has none. `given`, unless empty,
+// replaces its claimed_addresses().
 std::optional<PolicyPod> policy_pod(api::corev1::Pod pod, bool v6,
                                     const std::vector<IpAddress>& given = {});
 // The addresses in the status of a pod that uses the pod network and has not ended.

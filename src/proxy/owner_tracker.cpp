@@ -7,6 +7,7 @@
 #include <charconv>
 #include <fstream>
 
+#include "skiff/base/log.hpp"
 #include "skiff/base/text.hpp"
 
 namespace skiff::proxy {
@@ -108,8 +109,11 @@ OwnerTracker::OwnerTracker(Env env, const Options& options,
   });
   slices.add_handler([this](const auto&, const auto& now) {
     if (!now || now->ns() != "default" || now->name() != "kubernetes") return;
-    for (const auto port : now->ports())
-      apiserver_ports_.emplace(Protocol::tcp, static_cast<std::uint16_t>(port.port()));
+    apiservers_.clear();
+    for (const auto endpoint : now->endpoints()) {
+      if (const auto address = IpAddress::parse(endpoint.addresses()[0]))
+        apiservers_.insert({*address, static_cast<std::uint16_t>(now->ports()[0].port())});
+    }
     changed_ = true;
   });
 }
@@ -121,7 +125,11 @@ bool OwnerTracker::needs_listeners() const {
 
 Task<void> OwnerTracker::read_host() {
   auto addresses = co_await env_.blocking->run(&read_host_addresses);
-  if (!addresses) throw std::runtime_error(addresses.error().message);
+  if (!addresses) {
+    log::warn("proxy", "failed to read the host's addresses", {{"error", addresses.error()}});
+    changed_ = true;
+    co_return;
+  }
   addresses_ = std::move(*addresses);
   if (needs_listeners()) listeners_ = co_await env_.blocking->run(&read_host_listeners);
 }
@@ -129,7 +137,7 @@ Task<void> OwnerTracker::read_host() {
 LocalNode OwnerTracker::apply(LocalNode node) const {
   node.host_ips = addresses_;
   node.cluster_cidr = options_.cluster_cidr;
-  node.apiserver_ports = apiserver_ports_;
+  node.apiservers = apiservers_;
   if (!options_.node_port_ranges.empty()) node.node_port_ips.emplace();
   for (const IpAddress& a : addresses_) {
     if (std::ranges::any_of(options_.node_port_ranges,

@@ -17,7 +17,7 @@ class OwnerTracker {
 
   // Whether the host's listeners matter. The kernel does not report their changes.
   bool needs_listeners() const;
-  // Reads the host's addresses and listeners. Throws if that fails.
+  // Reads the host's addresses and listeners. A failure is logged, and counts as a change.
   Task<void> read_host();
   // Whether an object has changed in a way that calls for read_host() and apply().
   bool take_changed() { return std::exchange(changed_, false); }
@@ -31,7 +31,7 @@ class OwnerTracker {
   bool changed_ = true;
   std::set<IpAddress> addresses_;
   std::set<Target> listeners_;
-  PortSet apiserver_ports_;
+  std::set<Target> apiservers_;
 };
 
 }  // namespace skiff::proxy

@@ -12,7 +12,8 @@ Task<Result<void>> send_hook_request(ManagedPod* pod, http::ClientRequest reques
   auto response = co_await std::move(getting);
   if (!response && response.error().reason == http::kPeerWithoutTls) {
     request.url.replace(0, request.url.find(':'), "http");
-    request.headers.erase("Authorization");
+    constexpr std::string_view kCredentials = "Authorization";
+    request.headers.erase(kCredentials);
     auto retrying = http_get(&pod->context().probes, request);
     SKIFF_CO_TRY(response, co_await std::move(retrying));
     pod->event("Warning", "LifecycleHTTPFallback",

@@ -296,8 +296,7 @@ void set_addresses(api::Editor<corev1::PodStatus> status, corev1::Pod pod, const
     add(status.set_pod_ip(ip).pod_ips(), ip, uses_host_ip ? in.second_host_ip : in.second_pod_ip);
   } else if (!in.ended && !pod.spec().host_network() && !pod.status().pod_ip().empty()) {
     // Its sandbox is gone. The address is not given to another pod while the status shows it.
-    status.json().set("podIP", Value());
-    status.json().set("podIPs", Value());
+    status.set_pod_ip("").pod_ips().reset();
   }
 }
 

@@ -80,7 +80,7 @@ client::Write StatusWriter::patch(corev1::Pod pod, StatusPatch status) {
   w.ref = kPods.at(pod.key()).sub("status");
   // A patch would add new addresses to the old ones, which may be another pod's by now.
   const auto replace = [](auto list) {
-    if (!list.view().empty()) list.add().json().set("$patch", "replace");
+    if (list.view().json().is_array()) list.add().json().set("$patch", "replace");
   };
   replace(status.edit().pod_ips());
   replace(status.edit().host_ips());

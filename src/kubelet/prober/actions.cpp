@@ -16,6 +16,8 @@ namespace {
 
 using Socket = asio::ip::tcp::socket;
 
+constexpr const char* kHostHeader = "Host";
+
 std::string lower_first(std::string text) {
   if (!text.empty()) text[0] = static_cast<char>(std::tolower(static_cast<unsigned char>(text[0])));
   return text;
@@ -97,7 +99,7 @@ bool follow_redirect(const http::ResponseStream& response, http::ClientRequest& 
   std::string next = http::resolve_location(*from, location);
   const auto to = http::Url::parse(next);
   if (!to || to->host != from->host) return false;
-  if (without_origin(location) != location) request.headers.erase("Host");
+  if (without_origin(location) != location) request.headers.erase(kHostHeader);
   request.url = std::move(next);
   return true;
 }
@@ -128,7 +130,7 @@ Result<http::ClientRequest> http_request(api::corev1::HTTPGetAction action,
   if (!headers.has("User-Agent"))
     headers.add("User-Agent", fmt::format("{}/{}", agent, api::release().text()));
   if (!headers.has("Accept")) headers.add("Accept", "*/*");
-  for (const char* name : {"User-Agent", "Accept", "Host"}) {
+  for (const char* name : {"User-Agent", "Accept", kHostHeader}) {
     if (headers.get(name).empty()) headers.erase(name);
   }
   return request;

@@ -29,6 +29,12 @@ bool has_other_listener(const LocalNode& node, const IpAddress& address, const S
          std::ranges::none_of(endpoints_of(port, slices, NodeTopology()), is_listener);
 }
 
+// Servers also have addresses that they do not publish. Port 443 is too common to reserve on all.
+bool may_be_apiserver(const LocalNode& node, const Target& target) {
+  if (target.port == 443) return node.apiservers.contains(target);
+  return std::ranges::count(node.apiservers, target.port, &Target::port) > 0;
+}
+
 // Behind NAT, packets for the node's external IP arrive with its internal IP.
 void add_translated_ips(const LocalNode& node, ServicePort& port) {
   const auto is_external = [&](const IpAddress& a) { return has_ip(node.external_ips, a); };
@@ -54,7 +60,8 @@ LocalNode LocalNode::with(corev1::Node node) const {
     if (port.owner == wellknown::kLoadBalancers) continue;
     const Protocol protocol = port.protocol == "UDP" ? Protocol::udp : Protocol::tcp;
     out.reserved_ports.emplace(protocol, port.number);
-    if (port.owner != "ingress") out.component_ports.emplace(protocol, port.number);
+    if (port.owner != "ingress" && port.owner != "api-server")
+      out.component_ports.emplace(protocol, port.number);
   }
   return out;
 }
@@ -79,7 +86,7 @@ bool LocalNode::adapt(ServicePort& port, const SlicePorts& slices) const {
   const auto taken = [&](const IpAddress& a) {
     return taken_on_node(a) || owned.cluster_ips.contains(a) ||
            (cluster_cidr.contains(a) && !is_own(*this, a)) || component_ports.contains(number) ||
-           apiserver_ports.contains(number);
+           may_be_apiserver(*this, {a, port.port});
   };
   const bool complete = std::erase_if(port.external_ips, taken) +
                             std::erase_if(port.load_balancer_ips, taken_on_node) ==

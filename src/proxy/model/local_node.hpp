@@ -29,7 +29,8 @@ struct LocalNode {
   netlink::Ranges cluster_cidr;
   PortSet reserved_ports;  // on which skiff itself listens
   // Other nodes listen on these too, at addresses that this node may not know.
-  PortSet component_ports, apiserver_ports;
+  PortSet component_ports;
+  std::set<Target> apiservers;
   Owned owned;
   std::optional<std::vector<IpAddress>> node_port_ips;  // unset: every address of the host
   std::map<IpAddress, IpAddress> apiserver_aliases;

@@ -53,7 +53,9 @@ BlockingPool& ImageStore::State::layer_threads() {
 
 Task<void> ImageStore::State::remove_trees(std::vector<std::string> paths) {
   const auto self = shared_from_this();
-  auto remove = [&paths] { std::ranges::for_each(paths, remove_tree); };
+  auto remove = [&paths] {
+    for (const auto& path : paths) remove_tree(path);
+  };
   if (!paths.empty()) co_await layer_threads().run(remove);
 }
 
