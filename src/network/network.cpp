@@ -77,11 +77,12 @@ struct Network::State {
     }
   }
 
-  // Allocates an address of each IP family, or none at all.
-  Result<std::vector<IpAddress>> allocate() {
+  // Allocates an address of each IP family, or none at all. `owner` is the pod, if known.
+  Result<std::vector<IpAddress>> allocate(const api::ObjectPtr& owner) {
     std::set<IpAddress> claimed;
     if (node_pods != nullptr) {
       for (const auto& [key, pod] : node_pods->all()) {
+        if (owner && owner->uid() == pod->uid()) continue;
         for (const IpAddress& a : claimed_addresses(api::corev1::Pod(pod->root())))
           claimed.insert(a);
       }
@@ -399,7 +400,7 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
     auto removed = co_await state->env.blocking->run(std::move(remove));
     if (!removed) co_return removed.error();
   } else {
-    auto allocated = state->allocate();
+    auto allocated = state->allocate(sandbox.pod);
     if (!allocated) co_return allocated.error();
     const VethOwner owner{std::move(*allocated), sandbox_id, 0};
     state->pods.emplace(sandbox_id, State::address_of(owner));

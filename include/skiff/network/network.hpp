@@ -63,7 +63,7 @@ class Network final : public PodNetwork {
   // Spawns tasks that repeat start()'s work whenever another program changes the links, addresses,
   // routes, sysctls or tables. They end when the group is cancelled; *this must outlive the group.
   void watch(TaskGroup& group);
-  // Never allocates an address that the status of one of these pods shows, unless that pod has
+  // Gives no other pod an address that the status of one of these pods shows, unless that pod has
   // ended: policies, Services and host ports act on the status, which outlasts a reboot. `pods` are
   // this node's, and must outlive all calls of attach().
   void avoid_addresses_of(client::Informer& pods);

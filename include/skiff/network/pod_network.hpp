@@ -33,7 +33,7 @@ struct Sandbox {
   std::string id;
   std::string netns_path;
   Bandwidth bandwidth;
-  api::ObjectPtr pod;  // used only for CNI plugins
+  api::ObjectPtr pod;  // may be null for the built-in network
 };
 
 class PodNetwork {
