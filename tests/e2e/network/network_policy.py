@@ -91,7 +91,6 @@ def main():
 
     def a_pod_is_isolated_until_it_has_stopped():
         set_policy("server", "Ingress", [])
-        set_policy("client", "Egress", [{}])
         wait_for("the policy", lambda: not connects("client", "server") and connects("client", "neighbor"))
         # The process ignores SIGTERM, so it outlives its Pod object by two seconds.
         cluster.kubectl("delete", "pod", "server", "--force", "--wait=false")
