@@ -2,6 +2,7 @@
 #include "skiff/base/atomic_file.hpp"
 
 #include <fcntl.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -10,6 +11,27 @@
 #include <filesystem>
 
 namespace skiff::files {
+namespace {
+
+// Only the holder of this lock renames or removes a temporary file. Otherwise, one writer could
+// publish another's incomplete content. A file system without locks counts as granting it.
+bool lock_temporary_file(const UniqueFd& file, const char* name) {
+  if (::flock(file.get(), LOCK_EX | LOCK_NB) != 0) return errno != EWOULDBLOCK;
+  struct stat locked {};
+  struct stat named {};
+  return ::fstat(file.get(), &locked) == 0 && ::lstat(name, &named) == 0 &&
+         locked.st_ino == named.st_ino;
+}
+
+// A stale file is never reused: it could be a symlink or have a different owner.
+Result<void> remove_if_stale(const std::string& path) {
+  const UniqueFd file(::open(path.c_str(), O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC));
+  const bool stale = file ? lock_temporary_file(file, path.c_str()) : errno != ENOENT;
+  if (!stale || ::unlink(path.c_str()) == 0) return {};
+  return errno_error(errno, "failed to create " + path);
+}
+
+}  // namespace
 
 Result<void> sync_parent_directory(const std::string& path) {
   const std::size_t slash = path.rfind('/');
@@ -54,12 +76,18 @@ AtomicFile::~AtomicFile() {
 }
 
 Result<void> AtomicFile::open(mode_t mode) {
-  // A stale file is never reused: it could be a symlink or have a different owner.
   constexpr int kFlags = O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC;
+  constexpr mode_t kUntilLocked = 0600;  // so that no other user can take the lock
   const char* name = temporary_path_.c_str();
-  fd_.reset(::open(name, kFlags, mode));
-  if (!fd_ && errno == EEXIST && ::unlink(name) == 0) fd_.reset(::open(name, kFlags, mode));
-  if (!fd_) return errno_error(errno, "failed to create " + temporary_path_);
+  fd_.reset(::open(name, kFlags, kUntilLocked));
+  if (!fd_ && errno == EEXIST) {
+    SKIFF_CHECK(remove_if_stale(temporary_path_));
+    fd_.reset(::open(name, kFlags, kUntilLocked));
+  }
+  if (!fd_ && errno != EEXIST) return errno_error(errno, "failed to create " + temporary_path_);
+  if (!fd_ || !lock_temporary_file(fd_, name)) {
+    return Error{Code::conflict, "failed to write " + path_ + ": it is already being written"};
+  }
   temporary_exists_ = true;
   ::fchmod(fd_.get(), mode);  // fails on file systems without modes, such as FAT
   return {};
@@ -78,11 +106,11 @@ Result<void> AtomicFile::sync() {
 }
 
 Result<void> AtomicFile::commit() {
-  fd_.reset();
   if (::rename(temporary_path_.c_str(), path_.c_str()) != 0) {
     return errno_error(errno, "failed to rename " + temporary_path_ + " to " + path_);
   }
   temporary_exists_ = false;
+  fd_.reset();
   return synced_ ? sync_parent_directory(path_) : Result<void>();
 }
 

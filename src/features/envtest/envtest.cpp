@@ -204,7 +204,8 @@ Result<void> choose_store(const ApiFlags& a, process::ServerOptions& o) {
 Result<void> link_to(const fs::path& target, const fs::path& link) {
   std::error_code ec;
   if (fs::read_symlink(link, ec) == target) return {};
-  const fs::path fresh = link.string() + ".new";  // other suites may be starting just now
+  // Other suites may be starting just now.
+  const fs::path fresh = fmt::format("{}.new-{}", link.string(), ::getpid());
   fs::remove(fresh, ec);
   fs::create_symlink(target, fresh, ec);
   if (!ec) fs::rename(fresh, link, ec);

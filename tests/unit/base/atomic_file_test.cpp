@@ -70,4 +70,14 @@ TEST_CASE_METHOD(ExistingFile, "AtomicFile does not follow a symlink at its temp
   CHECK(*files::read(directory + "/other") == "new");
 }
 
+TEST_CASE_METHOD(ExistingFile, "AtomicFile replaces a stale temporary file but not one in use") {
+  REQUIRE(files::write_private(path + ".part", "stale").has_value());
+  files::AtomicFile first(path);
+  REQUIRE(first.open().has_value());
+  REQUIRE(first.write("first").has_value());
+  CHECK_FALSE(files::AtomicFile(path).open().has_value());
+  REQUIRE(first.commit().has_value());
+  CHECK(*files::read(path) == "first");
+}
+
 }  // namespace atomic_file_test
