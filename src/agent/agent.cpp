@@ -97,8 +97,7 @@ class Agent {
 
   Task<Result<void>> start() {
     SKIFF_CO_CHECK(process::claim_data_dir(options_.data_dir));
-    // If the previous process keeps running, a later step fails with a specific error.
-    co_await process::lock_data_dir(env_.clock, options_.data_dir);
+    SKIFF_CO_TRY(data_lock_, co_await process::lock_data_dir(env_.clock, options_.data_dir));
     process::free_space_if_full(options_.data_dir);
     if (options_.kubelet_only()) {
       SKIFF_CO_CHECK(co_await start_with_kubeconfig());
@@ -258,6 +257,7 @@ class Agent {
     kubeconfig_.reset();
   }
 
+  UniqueFd data_lock_;
   process::ServerOptions options_;
   bool node_ip_detected_ = false;  // the node IP was autodetected
   RealClock machine_clock_;

@@ -197,7 +197,8 @@ Task<Result<void>> remove_user(Env env, UserArguments arguments) {
   }
   for (const auto& [resource, binding] : found) {
     const Ref ref = resource.at(binding->key());
-    SKIFF_CO_CHECK(co_await client->remove(ref));
+    const auto removed = co_await client->remove(ref);
+    if (!removed && removed.error().code != Code::not_found) co_return removed.error();
   }
   std::printf(
       "removed the role bindings that skiff user add created for %s; the certificate still "

@@ -172,7 +172,9 @@ Task<Result<void>> raise_cluster_version(store::Store* store, ClusterVersion ver
   ops[0].value = std::to_string(version);
   ops[0].expect = stored ? (*stored)->modified : 0;
   const auto results = co_await store->commit(std::move(ops));
-  if (!results.front()) co_return results.front().error();
+  // Another command may have raised it first.
+  SKIFF_CO_TRY(const ClusterVersion raised, store::read_cluster_version(*store));
+  if (!results.front() && raised < version) co_return results.front().error();
   log::info("membership", "set the cluster version", {{"version", std::to_string(version)}});
   co_return Result<void>();
 }

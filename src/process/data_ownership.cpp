@@ -77,7 +77,8 @@ constexpr std::string_view kCleanedDirectories[] = {
 
 // Includes temporary files, and the files that a restore has replaced.
 bool is_data_entry(const std::string& data_dir, std::string_view name) {
-  if (name.starts_with("saving-")) return parse_integer(name.substr(7)).has_value();
+  if (name.starts_with("saving-"))
+    return parse_integer(name.substr(7, name.find('.') - 7)).has_value();
   std::error_code ec;
   const bool is_file = std::filesystem::is_regular_file(data_dir + "/" + std::string(name), ec);
   name = name.substr(0, name.find(".replaced-"));

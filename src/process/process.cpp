@@ -63,16 +63,21 @@ Result<void> make_data_dir(const std::string& path) {
   return created ? files::sync_parent_directory(path) : Result<void>();
 }
 
-Task<bool> lock_data_dir(Clock* clock, std::string data_dir) {
-  // This kind of lock is inherited just as the sockets are. It is held until the process ends.
-  const int fd = ::open(data_dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  if (fd < 0) co_return true;
-  const TimePoint limit = clock->now() + 2s;
-  while (::flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
-    if (clock->now() >= limit) co_return false;
+Task<Result<UniqueFd>> lock_data_dir(Clock* clock, std::string data_dir) {
+  for (const TimePoint limit = clock->now() + 2s;;) {
+    // Opened for each attempt, because the holder may remove the directory.
+    UniqueFd directory(::open(data_dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    if (!directory) co_return errno_error(errno, "failed to open " + data_dir);
+    // This kind of lock is inherited just as the sockets are.
+    if (::flock(directory.get(), LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK) {
+      co_return Result<UniqueFd>(std::move(directory));
+    }
+    if (clock->now() >= limit) break;
     co_await clock->sleep_for(5ms);
   }
-  co_return true;
+  co_return Error{
+      Code::conflict,
+      fmt::format("another skiff uses {}; stop it, or wait until it has finished", data_dir)};
 }
 
 Task<void> trim_memory(Clock* clock) {

@@ -120,9 +120,8 @@ class Server {
     }
     SKIFF_CO_CHECK(check_port_of_new_server(options_));
     SKIFF_CO_CHECK(process::claim_data_dir(options_.data_dir));
+    SKIFF_CO_TRY(data_lock_, co_await process::lock_data_dir(env_.clock, options_.data_dir));
     if (ipv6_only) SKIFF_CO_CHECK(agent::record_ipv6_only(options_.data_dir));
-    // If the previous process keeps running, a later step fails with a specific error.
-    co_await process::lock_data_dir(env_.clock, options_.data_dir);
     process::free_space_if_full(options_.data_dir);
     if (has_database()) SKIFF_CO_CHECK(process::check_state_is_present(options_));
     membership_ = membership::make_membership(critical_component_env(env_, "store"), options_);
@@ -545,6 +544,7 @@ class Server {
     if (membership_) co_await membership_->stop();
   }
 
+  UniqueFd data_lock_;
   process::ServerOptions options_;
   RealClock clock_;
   SystemRandom random_;

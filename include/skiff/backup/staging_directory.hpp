@@ -8,7 +8,7 @@
 
 namespace skiff::backup {
 
-// The destructor removes the directory, and the data directory if that was created only for it.
+// The destructor removes the directory. The caller holds the lock on the data directory until then.
 class StagingDirectory {
  public:
   explicit StagingDirectory(const std::string& data_dir)
@@ -24,7 +24,6 @@ class StagingDirectory {
  private:
   std::string data_dir_;
   std::string path_;
-  bool created_data_dir_ = false;
 };
 
 }  // namespace skiff::backup

@@ -10,6 +10,7 @@
 #include "skiff/base/memory.hpp"
 #include "skiff/base/offload.hpp"
 #include "skiff/base/program.hpp"
+#include "skiff/base/unique_fd.hpp"
 #include "skiff/base/watchdog.hpp"
 #include "skiff/linux/memory_limit.hpp"
 #include "skiff/process/options.hpp"
@@ -23,10 +24,11 @@ void raise_file_limit();
 // line.
 Result<void> make_data_dir(const std::string& path);
 
-// Locks the data directory until this process exits. Waits up to two seconds for the lock: if skiff
-// is killed while spawning a child, the child holds its sockets and locks until exec. Call before
-// opening sockets or other locks. Returns false if another skiff holds the lock.
-Task<bool> lock_data_dir(Clock* clock, std::string data_dir);
+// Locks the data directory until the result is closed. Waits up to two seconds for the lock: if
+// skiff is killed while spawning a child, the child holds its sockets and locks until exec. Call
+// before opening sockets or other locks. Fails with conflict if another skiff holds the lock, and
+// with not_found if there is no such directory.
+Task<Result<UniqueFd>> lock_data_dir(Clock* clock, std::string data_dir);
 
 // Shortly after startup, releases the executable pages and memory that only startup needed. Then
 // returns free heap memory to the kernel about once a minute, until it is cancelled.

@@ -12,12 +12,14 @@
 #include "skiff/backup/staging_directory.hpp"
 #include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/base/scope_exit.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/membership/certificates.hpp"
 #include "skiff/membership/encryption.hpp"
 #include "skiff/membership/join.hpp"
 #include "skiff/membership/trust.hpp"
 #include "skiff/process/data_dir.hpp"
+#include "skiff/process/process.hpp"
 #include "snapshot.hpp"
 #include "snapshot_options.hpp"
 
@@ -273,6 +275,8 @@ Result<std::string> move_to_backup(const std::string& database, WallTime now) {
   std::string suffix = ".replaced-" + format_time(now);
   std::erase(suffix, ':');
   std::error_code ec;
+  // An earlier restore may have run in the same second, or the clock may have been set back.
+  while (fs::exists(database + suffix, ec)) suffix += '+';
   // Move the database last, so that a retry still finds its auxiliary files.
   for (const char* part : {"-mark", "-shm", "-wal", ""}) {
     const std::string from = database + part;
@@ -287,6 +291,13 @@ bool names_file(const s3::ObjectUrl& location) { return location.key.ends_with("
 Task<Result<void>> restore_snapshot(Env env, RestoreRequest r) {
   if (r.from.empty())
     co_return bad_request("no snapshot specified; usage: skiff snapshot restore FILE");
+  std::error_code ec;
+  const bool is_new = fs::create_directories(r.data_dir, ec);
+  if (ec) co_return errno_error(ec.value(), r.data_dir);
+  SKIFF_CO_TRY(const UniqueFd lock, co_await process::lock_data_dir(env.clock, r.data_dir));
+  const ScopeExit remove_if_empty([&] {
+    if (is_new) ::rmdir(r.data_dir.c_str());
+  });
   SKIFF_CO_TRY(const Revision last, co_await last_revision(env, r));
   StagingDirectory stage(r.data_dir);
   SKIFF_CO_CHECK(stage.make());

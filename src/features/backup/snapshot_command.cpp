@@ -23,6 +23,7 @@
 #include "skiff/membership/certificates.hpp"
 #include "skiff/membership/encryption.hpp"
 #include "skiff/membership/trust.hpp"
+#include "skiff/process/process.hpp"
 #include "skiff/raft/raft.hpp"
 #include "snapshot.hpp"
 #include "snapshot_options.hpp"
@@ -124,6 +125,7 @@ Result<void> apply_raft_log(ClusterState& state, const std::string& data_dir,
 
 // Saves a snapshot from the database of a stopped server.
 Task<Result<SnapshotInfo>> save_offline(Env env, SnapshotArguments arguments) {
+  SKIFF_CO_TRY(const UniqueFd lock, co_await process::lock_data_dir(env.clock, arguments.data_dir));
   SKIFF_CO_TRY(const process::ServerOptions options, options_of(arguments));
   SKIFF_CO_TRY(const auto encryption, membership::Encryption::open(env, options));
   store::SqliteOptions sqlite;

@@ -199,12 +199,13 @@ Task<Result<SnapshotInfo>> SnapshotScheduler::take_exclusively(bool temporary) {
       options_.directory + "/" + std::string(kTemporaryPrefix) + env_.random->uuid() + ".snapshot";
   if (!temporary) {
     SnapshotName name;
-    // Retention and restore order snapshots by name, which must hold with a clock in 1970 too.
+    // Retention and restore order snapshots by name, which must also hold within one second and
+    // with a clock in 1970.
     SKIFF_CO_TRY(const std::vector<std::string> files, co_await list_directory());
     name.time = env_.clock->wall();
     if (!files.empty()) {
       const WallTime newest = SnapshotName::parse(files.back())->time;
-      if (name.time < newest) name.time = newest + 1s;
+      name.time = std::max<WallTime>(name.time, newest + 1s);
     }
     name.revision = current_revision_();
     if (options_.encrypt) name.owner = options_.owner;

@@ -97,8 +97,8 @@ Task<Result<void>> uninstall(Env env, UninstallArguments arguments) {
   if (install_record().exists()) SKIFF_CO_CHECK(lock.acquire());
   // Under another init system, the administrator stops skiff.
   if (const auto service = ServiceManager::find()) SKIFF_CO_CHECK((*service)->remove());
-  const bool stopped = co_await process::lock_data_dir(env.clock, data_dir);
-  if (!stopped) {
+  const Result<UniqueFd> data_lock = co_await process::lock_data_dir(env.clock, data_dir);
+  if (!data_lock && data_lock.error().code == Code::conflict) {
     co_return Error{Code::conflict, "a manually started skiff process is using " + data_dir +
                                         "; stop it and try again"};
   }

@@ -279,6 +279,20 @@ TEST_CASE("a replaced database is kept") {
   CHECK(fs::exists(*name));
   CHECK(fs::exists(*name + "-wal"));
   CHECK_FALSE(fs::exists(path));
+  std::ofstream(path) << "restored";
+  REQUIRE(move_to_backup(path, b.clock.wall()).has_value());
+  CHECK(fs::file_size(*name) == 1);
+}
+
+TEST_CASE("snapshots of the same second are listed in the order in which they were taken") {
+  Fixture b;
+  b.open(store::make_memory_log());
+  store::Revision revision = 9;
+  SnapshotScheduler scheduler(b.env, b.options(0s, 2), b.saving(), [&] { return revision; });
+  REQUIRE(b.run(scheduler.take(false)).has_value());
+  revision = 10;
+  REQUIRE(b.run(scheduler.take(false)).has_value());
+  CHECK(b.kept().back().ends_with("-r10.snapshot"));
 }
 
 }  // namespace
