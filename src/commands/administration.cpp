@@ -6,7 +6,7 @@
 #include "skiff/cli/connection.hpp"
 #include "skiff/cli/output_flag.hpp"
 #include "skiff/commands/commands.hpp"
-#include "skiff/membership/join.hpp"
+#include "skiff/membership/shared_tokens.hpp"
 #include "skiff/pki/certificate.hpp"
 #include "skiff/pki/encryption.hpp"
 #include "skiff/process/options.hpp"
@@ -19,6 +19,7 @@ struct AdminArguments {
   cli::OutputFlag output;
   std::string ttl = "24h";
   std::string description = "created by skiff token create";
+  std::string new_token;
   bool agent = false;
   bool help = false;
   std::vector<std::string> positional;
@@ -32,6 +33,19 @@ Task<Result<void>> remove_server(Env env, AdminArguments arguments) {
   SKIFF_CO_CHECK(co_await cli::send_request(client.get(), http::Method::delete_,
                                             "/skiff/v1/servers/" + http::percent_encode(name)));
   std::printf("server %s removed\n", name.c_str());
+  co_return Result<void>();
+}
+
+Task<Result<void>> rotate_token(Env env, AdminArguments arguments) {
+  SKIFF_CO_TRY(const auto client, co_await cli::make_member_client(env, arguments.cluster));
+  const bool generated = arguments.new_token.empty();
+  const std::string secret = generated ? env.random->uuid() : arguments.new_token;
+  const membership::JoinRole role =
+      arguments.agent ? membership::JoinRole::agent : membership::JoinRole::server;
+  auto rotating = membership::rotate_shared_token(env, client.get(), role, secret);
+  SKIFF_CO_CHECK(co_await std::move(rotating));
+  if (generated) std::printf("%s\n", secret.c_str());
+  std::fputs("The previous token admits no more machines. Replace it in their settings.\n", stderr);
   co_return Result<void>();
 }
 
@@ -224,15 +238,27 @@ int token_main(std::vector<std::string> args) {
   add_admin_flags(flags, arguments);
   flags.add("ttl", &arguments.ttl, "DURATION", "token lifetime (default 24h)");
   flags.add("description", &arguments.description, "TEXT", "description to store with the token");
-  flags.add("agent", &arguments.agent, "", "create a token that can only join agent nodes");
+  flags.add("agent", &arguments.agent, "", "create or rotate a token that admits only agents");
+  flags.add("new-token", &arguments.new_token, "TOKEN",
+            "pre-shared token to rotate to, of at least 16 characters (default: a random one, "
+            "which is printed)");
   const int code = parse_admin_arguments(
       flags, arguments, args, "token",
-      "usage: skiff token create             create a join token for servers and agents\n"
-      "       skiff token create --agent     create a join token for agents only\n\n"
+      "usage: skiff token create [--agent] [--ttl DURATION]     create a join token that expires\n"
+      "       skiff token rotate [--agent] [--new-token TOKEN]  replace the pre-shared token\n\n"
       "Tokens are Secrets in kube-system: kubectl -n kube-system get secrets "
       "--field-selector type=bootstrap.kubernetes.io/token\n",
-      [](const AdminArguments& a) { return a.positional == std::vector<std::string>{"create"}; });
-  return code >= 0 ? code : run_action(std::move(arguments), "token create", create_token);
+      [](const AdminArguments& a) {
+        if (a.positional.size() != 1) return false;
+        if (a.positional[0] == "create") return a.new_token.empty();
+        const AdminArguments defaults;
+        return a.positional[0] == "rotate" && a.ttl == defaults.ttl &&
+               a.description == defaults.description;
+      });
+  if (code >= 0) return code;
+  if (arguments.positional[0] == "rotate")
+    return run_action(std::move(arguments), "token rotate", rotate_token);
+  return run_action(std::move(arguments), "token create", create_token);
 }
 
 int upgrade_main(std::vector<std::string> args) {

@@ -86,7 +86,7 @@ std::vector<Command> all_commands() {
       commands.end(),
       {{"server", server_main, nodes, "run the control plane and a node in the foreground"},
        {"agent", agent_main, nodes, "run an agent (worker) node in the foreground"},
-       {"token", token_main, nodes, "create a join token for servers or agents"},
+       {"token", token_main, nodes, "create or rotate a join token"},
        {"user", user_main, nodes, "manage users, their roles and kubeconfigs"},
        {"image", image_main, nodes, "import, load, pull, list and remove container images"},
        {"encryption", encryption_main, nodes, "show and rotate the keys for encryption at rest"},

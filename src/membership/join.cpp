@@ -20,6 +20,7 @@ namespace skiff::membership {
 namespace {
 
 constexpr std::string_view kPrefix = "skiff10::";
+constexpr const char* kTokenType = "bootstrap.kubernetes.io/token";
 constexpr std::size_t kIdLength = 6;
 constexpr std::size_t kSecretLength = 16;
 // This name is in every server's certificate, regardless of its address.
@@ -35,11 +36,6 @@ std::string random_string(Random& random, std::size_t length) {
   std::string out;
   while (out.size() < length) out += kTokenAlphabet[random.below(kTokenAlphabet.size())];
   return out;
-}
-
-std::string decoded_field(const api::Value& secret, std::string_view field) {
-  auto text = base64_decode(api::corev1::Secret(secret).data()[field]);
-  return text ? std::move(*text) : std::string();
 }
 
 // Rounds to minutes: "1 h 5 min".
@@ -171,7 +167,7 @@ api::Value token_secret(const JoinToken& token, WallTime expires, std::string_vi
                         JoinRole role) {
   api::Document<api::corev1::Secret> secret;
   secret.edit().metadata().set_name("bootstrap-token-" + token.id).set_namespace("kube-system");
-  const auto data = secret.edit().set_type("bootstrap.kubernetes.io/token").data();
+  const auto data = secret.edit().set_type(kTokenType).data();
   data.set("token-id", base64_encode(token.id));
   data.set("token-secret", base64_encode(token.secret));
   data.set("expiration", base64_encode(format_time(expires)));
@@ -181,14 +177,22 @@ api::Value token_secret(const JoinToken& token, WallTime expires, std::string_vi
   return std::move(secret).release();
 }
 
+std::string token_field(const api::Value& secret, std::string_view field) {
+  auto text = base64_decode(api::corev1::Secret(secret).data()[field]);
+  return text ? std::move(*text) : std::string();
+}
+
 Result<void> check_token(const api::Value& document, std::string_view secret, WallTime now) {
   const Error unknown_token{
       Code::unauthorized,
       "the token is unknown or was deleted; create one with skiff token create"};
-  if (decoded_field(document, "usage-skiff-join-server") != "true") return unknown_token;
-  if (!pki::constant_time_equal(decoded_field(document, "token-secret"), secret))
+  const api::corev1::Secret stored(document);
+  if (stored.type() != kTokenType || stored.metadata().has_deletion_timestamp())
     return unknown_token;
-  const auto expires = parse_clamped_time(decoded_field(document, "expiration"));
+  if (token_field(document, "usage-skiff-join-server") != "true") return unknown_token;
+  if (!pki::constant_time_equal(token_field(document, "token-secret"), secret))
+    return unknown_token;
+  const auto expires = parse_clamped_time(token_field(document, "expiration"));
   if (!expires || *expires <= now) {
     return Error{Code::unauthorized,
                  "the token has expired; create a new one with skiff token create"};

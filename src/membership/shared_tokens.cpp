@@ -1,8 +1,11 @@
 #include "skiff/membership/shared_tokens.hpp"
 
+#include <fmt/format.h>
+
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/apiserver/apiserver.hpp"
+#include "skiff/base/backoff.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/pki/certificate.hpp"
 #include "skiff/pki/kdf.hpp"
@@ -13,7 +16,9 @@
 namespace skiff::membership {
 namespace {
 
-constexpr const char* kProofField = "skiff-proof";
+constexpr const char* kSecretField = "skiff-secret";
+constexpr const char* kSaltField = "skiff-salt";
+constexpr const char* kKeyField = "skiff-key";  // too slow to derive for each request
 // Join tokens need an expiration. This one fits in a Duration from any plausible time.
 constexpr WallTime kSharedTokenExpiry{std::chrono::sys_days{std::chrono::year(2200) / 1 / 1}};
 
@@ -36,27 +41,79 @@ DerivedToken derive_token(const std::string& key, const std::string& cluster_id,
   for (const char byte : pki::hmac(key, "token for " + out.token.id).substr(0, kLength)) {
     out.token.secret += kAlphabet[static_cast<unsigned char>(byte) % kAlphabet.size()];
   }
-  out.proof = pki::to_hex(pki::hmac(key, "proof for " + out.token.id));
+  out.proof = pki::to_hex(pki::hmac(key, fmt::format("proof for {} {}", out.token.id, cluster_id)));
   return out;
 }
 
-Task<std::string> derive_cluster_key(Env env, std::string secret, std::string cluster_id) {
-  const auto derive = [&] { return pki::derive_key(secret, "skiff join " + cluster_id); };
+Task<std::string> derive_cluster_key(Env env, std::string secret, std::string salt) {
+  const auto derive = [&] { return pki::derive_key(secret, "skiff join " + salt); };
   co_return co_await env.blocking->run(derive);
 }
 
-registry::Target shared_token_target(JoinRole role) {
-  return {api::find_resource("", "v1", "secrets"), "kube-system",
-          "bootstrap-token-" + shared_token_id(role), ""};
+client::Ref shared_token_ref(JoinRole role) {
+  return client::resources::kSecrets.at("kube-system", "bootstrap-token-" + shared_token_id(role));
+}
+
+client::Ref shared_token_record(JoinRole role) {
+  return client::resources::kConfigMaps.at(
+      "kube-system", std::string(kSharedTokenRecordPrefix) + shared_token_id(role));
 }
 
 // Returns "" if the cluster has no pre-shared token for `role`.
-std::string stored_proof(registry::Registry& registry, JoinRole role) {
-  const auto item = registry.get(shared_token_target(role));
-  if (!item) return "";
-  const api::Ptr<api::corev1::Secret> secret(registry::object_of(*item));
-  const auto proof = base64_decode(secret->data()[kProofField]);
-  return proof ? *proof : "";
+std::string stored_field(const registry::Registry& registry, JoinRole role, const char* field) {
+  const client::Ref ref = shared_token_ref(role);
+  const auto item = registry.get({api::find_resource("", "v1", "secrets"), ref.ns, ref.name, ""});
+  return item ? token_field(registry::object_of(*item)->root(), field) : "";
+}
+
+// Returns null if the object does not exist.
+Task<Result<api::ObjectPtr>> get_if_present(client::Client* client, client::Ref ref) {
+  const Result<api::ObjectPtr> found = co_await client->get(ref);
+  if (!found && found.error().code == Code::not_found) co_return api::ObjectPtr();
+  co_return found;
+}
+
+// Fails unless the stored Secret is still `replaced`, which is null if there was none.
+Task<Result<void>> write_shared_token(Env env, client::Client* client, JoinRole role,
+                                      std::string secret, api::ObjectPtr replaced) {
+  const client::Ref other_ref =
+      shared_token_ref(role == JoinRole::server ? JoinRole::agent : JoinRole::server);
+  SKIFF_CO_TRY(const api::ObjectPtr other, co_await get_if_present(client, other_ref));
+  if (!process::is_shared_token(secret) ||
+      (other && token_field(other->root(), kSecretField) == secret)) {
+    co_return bad_request(
+        "a pre-shared token must have at least 16 characters, must not start with skiff10::, and "
+        "must differ for servers and agents");
+  }
+  const std::string salt = env.random->uuid();
+  Task<std::string> deriving = derive_cluster_key(env, secret, salt);
+  const std::string key = co_await std::move(deriving);
+  api::Value document =
+      token_secret(derive_token(key, "", role).token, kSharedTokenExpiry, "pre-shared token", role);
+  const auto edit = api::edit<api::corev1::Secret>(document);
+  edit.data().set(kSecretField, base64_encode(secret));
+  edit.data().set(kSaltField, base64_encode(salt));
+  edit.data().set(kKeyField, base64_encode(key));
+  client::Ref ref = shared_token_ref(role);
+  if (replaced) {
+    edit.metadata().set_resource_version(
+        api::corev1::Secret(replaced->root()).metadata().resource_version());
+    SKIFF_CO_CHECK(co_await client->update(ref, std::move(document)));
+  } else {
+    ref.name.clear();
+    SKIFF_CO_CHECK(co_await client->create(ref, std::move(document)));
+  }
+  co_return Result<void>();
+}
+
+Task<Result<void>> record_shared_token(client::Client* client, JoinRole role) {
+  client::Ref ref = shared_token_record(role);
+  api::Value record = api::Document<api::corev1::ConfigMap>().release();
+  api::edit<api::corev1::ConfigMap>(record).metadata().set_name(ref.name);
+  ref.name.clear();
+  const auto created = co_await client->create(ref, std::move(record));
+  if (!created && created.error().code != Code::already_exists) co_return created.error();
+  co_return Result<void>();
 }
 
 struct SharedToken {
@@ -92,18 +149,19 @@ Task<Result<std::string>> verify_proofs(Env env, std::string server, SharedToken
   }
   const auto ca = pki::Certificate::from_pem(ca_pem);
   if (!ca) co_return annotate(ca.error(), context);
-  Task<std::string> deriving = derive_cluster_key(env, token.secret, ca->fingerprint());
-  const std::string key = co_await std::move(deriving);
-  for (const JoinRole offered : {JoinRole::server, JoinRole::agent}) {
+  for (const JoinRole offered : {JoinRole::agent, JoinRole::server}) {
+    const api::Value offer = proofs[shared_token_id(offered)];
+    if (!offer.is_object()) continue;
+    Task<std::string> deriving = derive_cluster_key(env, token.secret, offer["salt"].as_string());
+    const std::string key = co_await std::move(deriving);
     const DerivedToken derived = derive_token(key, ca->fingerprint(), offered);
-    if (!pki::constant_time_equal(derived.proof, proofs[derived.token.id].as_string())) continue;
+    if (!pki::constant_time_equal(derived.proof, offer["proof"].as_string())) continue;
     if (offered == JoinRole::server || role == JoinRole::agent) co_return derived.token.to_string();
     co_return Error{Code::unauthorized, context + ": this token admits only agents"};
   }
-  co_return Error{Code::unauthorized,
-                  context +
-                      ": the server did not prove that it knows this token; compare --token "
-                      "with --token or --agent-token of the first server"};
+  co_return Error{Code::unauthorized, context +
+                                          ": the server did not prove that it knows this token; it "
+                                          "is wrong, or was replaced with skiff token rotate"};
 }
 
 }  // namespace
@@ -131,6 +189,15 @@ Task<Result<std::string>> resolve_join_token(Env env, std::vector<std::string> s
   }
 }
 
+Task<Result<void>> rotate_shared_token(Env env, client::Client* client, JoinRole role,
+                                       std::string secret) {
+  const client::Ref ref = shared_token_ref(role);
+  SKIFF_CO_TRY(const api::ObjectPtr current, co_await get_if_present(client, ref));
+  auto writing = write_shared_token(env, client, role, secret, current);
+  SKIFF_CO_CHECK(co_await std::move(writing));
+  co_return co_await record_shared_token(client, role);
+}
+
 SharedTokens::SharedTokens(Env env, const process::ServerOptions& options,
                            registry::Registry& registry, std::string ca_pem, std::string cluster_id)
     : env_(env),
@@ -139,50 +206,61 @@ SharedTokens::SharedTokens(Env env, const process::ServerOptions& options,
       ca_pem_(std::move(ca_pem)),
       cluster_id_(std::move(cluster_id)) {}
 
-Task<Result<void>> SharedTokens::store_token(JoinRole role, std::string secret) {
-  registry::WriteContext context;
-  context.user = std::make_shared<registry::User>(registry::master_user("system:apiserver"));
-  registry::Target target = shared_token_target(role);
-  if (!process::is_shared_token(secret)) {
-    if (stored_proof(registry_, role).empty()) co_return Result<void>();
-    api::DeleteOptions options;
-    SKIFF_CO_CHECK(co_await registry_.remove(std::move(target), std::move(options), context));
-    co_return Result<void>();
+Task<Result<void>> SharedTokens::store_first_token(JoinRole role) {
+  const std::string secret = role == JoinRole::server ? options_.token : options_.agent_token;
+  // With --server, --token is what this server presents. It must not open the cluster to others.
+  const bool presented = role == JoinRole::server && !options_.server.empty();
+  if (presented || !process::is_shared_token(secret)) co_return Result<void>();
+  registry::DirectClient client(registry_, registry::master_user("system:apiserver"));
+  const client::Ref ref = shared_token_ref(role);
+  const client::Ref record = shared_token_record(role);
+  SKIFF_CO_TRY(const api::ObjectPtr current, co_await get_if_present(&client, ref));
+  SKIFF_CO_TRY(const api::ObjectPtr recorded, co_await get_if_present(&client, record));
+  if (recorded) co_return Result<void>();
+  if (!current) {
+    auto writing = write_shared_token(env_, &client, role, secret, nullptr);
+    SKIFF_CO_CHECK(co_await std::move(writing));
   }
-  Task<std::string> deriving = derive_cluster_key(env_, secret, cluster_id_);
-  const std::string key = co_await std::move(deriving);
-  const DerivedToken derived = derive_token(key, cluster_id_, role);
-  if (stored_proof(registry_, role) == derived.proof) co_return Result<void>();
-  api::Value document = token_secret(derived.token, kSharedTokenExpiry, "pre-shared token", role);
-  api::edit<api::corev1::Secret>(document).data().set(kProofField, base64_encode(derived.proof));
-  if (registry_.get(target)) {
-    SKIFF_CO_CHECK(co_await registry_.update(std::move(target), std::move(document), context));
-  } else {
-    target.name.clear();
-    SKIFF_CO_CHECK(co_await registry_.create(std::move(target), std::move(document), context));
-  }
-  co_return Result<void>();
+  co_return co_await record_shared_token(&client, role);
 }
 
-Task<void> SharedTokens::reconcile() {
-  if (options_.server.empty() && !options_.token.empty() &&
-      !process::is_shared_token(options_.token)) {
-    log::warn("membership",
-              "--token cannot be used to join: a pre-shared token has at least 16 characters "
-              "and does not start with skiff10::");
-  }
-  for (const JoinRole role : {JoinRole::server, JoinRole::agent}) {
-    const std::string secret = role == JoinRole::server ? options_.token : options_.agent_token;
-    while (options_.server.empty()) {
-      Task<Result<void>> storing = store_token(role, secret);
-      const Result<void> stored = co_await std::move(storing);
+Task<void> SharedTokens::initialize() {
+  // A server that joins must find the agents' token in place.
+  for (const JoinRole role : {JoinRole::agent, JoinRole::server}) {
+    for (Backoff backoff(200ms, 10s);;) {
+      const Result<void> stored = co_await store_first_token(role);
       if (stored) break;
-      log::warn("membership", "failed to store a pre-shared token; retrying",
-                {{"error", stored.error()}});
-      co_await env_.clock->sleep_for(10s);
+      log::warn("membership", "failed to store a pre-shared token", {{"error", stored.error()}});
+      if (stored.error().code == Code::bad_request) break;
+      co_await env_.clock->sleep_for(backoff.next());
     }
   }
-  reconciled_ = true;
+  initialized_ = true;
+  api::Value warnings = api::Value::array();
+  append_warnings(warnings);
+  for (const api::Value& warning : warnings.items()) {
+    log::warn("membership", warning["what"].as_string(),
+              {{"advice", warning["advice"].as_string()}});
+  }
+}
+
+void SharedTokens::append_warnings(api::Value& warnings) const {
+  if (!initialized_) return;
+  for (const JoinRole role : {JoinRole::server, JoinRole::agent}) {
+    const bool agent = role == JoinRole::agent;
+    const std::string& flag = agent ? options_.agent_token : options_.token;
+    const std::optional<SharedToken> shared = parse_shared_token(flag);
+    if (flag.empty() || (!options_.server.empty() && JoinToken::parse(flag))) continue;
+    if (shared && shared->secret == stored_field(registry_, role, kSecretField)) continue;
+    const std::string what = fmt::format(
+        "--{}token of server {} is not the cluster's pre-shared token, and has no effect",
+        agent ? "agent-" : "", options_.node_name);
+    const std::string advice = fmt::format(
+        "correct or remove the setting and restart that server, or change the cluster's token with "
+        "skiff token rotate{} --new-token SECRET, which needs at least 16 characters",
+        agent ? " --agent" : "");
+    warnings.push_back(api::Value::object({{"what", what}, {"advice", advice}}));
+  }
 }
 
 Task<void> SharedTokens::handle(http::Request request, http::Exchange& exchange) {
@@ -190,13 +268,19 @@ Task<void> SharedTokens::handle(http::Request request, http::Exchange& exchange)
     exchange.respond(apiserver::status_response({Code::not_found, "unknown skiff API path"}));
     co_return;
   }
-  if (!reconciled_) {
-    exchange.respond(apiserver::status_response(unavailable("the server is starting")));
+  Result<void> current = unavailable("the server is starting");
+  if (initialized_) current = co_await registry_.catch_up();  // a token may just have been rotated
+  if (!current) {
+    exchange.respond(apiserver::status_response(current.error()));
     co_return;
   }
   api::Value out = api::Value::object({{"ca", ca_pem_}});
   for (const JoinRole role : {JoinRole::server, JoinRole::agent}) {
-    out.set(shared_token_id(role), stored_proof(registry_, role));
+    const std::string key = stored_field(registry_, role, kKeyField);
+    if (key.empty()) continue;
+    api::Value& offer = out.member(shared_token_id(role));
+    offer.set("salt", stored_field(registry_, role, kSaltField));
+    offer.set("proof", derive_token(key, cluster_id_, role).proof);
   }
   http::Buffers body;
   body.emplace_back(api::to_json(out) + "\n");

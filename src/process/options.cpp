@@ -134,11 +134,11 @@ void add_server_flags(cli::Flags& f, ServerOptions& o) {
   f.add("server", &o.server, "URL",
         "URL of an existing server whose cluster to join; requires --token");
   f.add("token", &o.token, "TOKEN",
-        "with --server, the token to join with; otherwise a pre-shared token of at least 16 "
-        "characters that admits servers and agents and is a bearer token with admin permissions");
+        "with --server, the token to join with; otherwise the cluster's first pre-shared token, of "
+        "at least 16 characters, which admits servers and agents; skiff token rotate changes it");
   f.add("agent-token", &o.agent_token, "TOKEN",
-        "pre-shared token of at least 16 characters that admits only agents; has no effect with "
-        "--server");
+        "the cluster's first pre-shared token that admits only agents, of at least 16 characters; "
+        "skiff token rotate --agent changes it");
   f.add("token-file", &o.access->join_token_file, "FILE", "file with the token; overrides --token");
   f.add("agent-token-file", &o.access->agent_token_file, "FILE",
         "file with the token that admits only agents; overrides --agent-token");

@@ -286,12 +286,6 @@ class Server {
     api_options.kubelet_tls = kubelet_client_tls(identity_);
     api_options.own_node = options_.node_name;
     if (options_.binds_one_address()) api_options.own_node_address = options_.bind_address;
-    if (!options_.token.empty() && options_.server.empty()) {
-      registry::User user;
-      user.name = "system:admin";
-      user.groups = {"system:masters"};
-      api_options.static_tokens.push_back({options_.token, std::move(user)});
-    }
     SKIFF_CO_CHECK(process::add_token_file(options_.access->token_file, api_options.static_tokens));
     api_options.client_ca_pem = identity_.client_ca_pem;
     api_options.front_proxy = membership::tls_identity(identity_.front_proxy);
@@ -322,7 +316,7 @@ class Server {
         env_, options_, *registry_, identity_.ca_pem, identity_.cluster_id);
     mux_.mount(membership::SharedTokens::kPath, shared_tokens_.get());
     supervise(env_, "shared-tokens", core_tasks_, [this](TaskGroup& group) {
-      group.spawn("pre-shared tokens", shared_tokens_->reconcile());
+      group.spawn("pre-shared tokens", shared_tokens_->initialize());
     });
     api_->mount(membership::kTunnelPath, tunnels_.get());
     zpages_ = process::apiserver_zpages(&clock_, &options_);
@@ -344,6 +338,7 @@ class Server {
   void add_own_status(api::Value& status) const {
     api::Value out = supervision_.warnings();
     if (worker_) worker_->problems().append_unpublished(out);
+    shared_tokens_->append_warnings(out);
     agent::append_ca_expiry(identity_.ca_pem, clock_.wall(), out);
     for (const api::Value& warning : out.items()) status.member("warnings").push_back(warning);
     status.erase("tunnels");

@@ -179,7 +179,7 @@ def durable_creates(cluster, bench, turns=3):
 
 
 def main():
-    cluster = Cluster(flags=["--token", TOKEN])
+    cluster = Cluster().with_admin_token(TOKEN)
     try:
         size = os.path.getsize(cluster.skiff) / 1e6
         print(f"binary                          {size:8.1f} MB    (goal 20)")

@@ -97,7 +97,7 @@ def idle_watchers(cluster, count, what, credential):
 
 
 def main():
-    cluster = Cluster(flags=["--token", TOKEN, "--disable", "kubelet,network,proxy"])
+    cluster = Cluster(flags=["--disable", "kubelet,network,proxy"]).with_admin_token(TOKEN)
     try:
         cluster.start()
         time.sleep(6)

@@ -11,7 +11,7 @@ namespace skiff::commands {
 int image_main(std::vector<std::string> args);
 // `skiff server remove NAME`.
 int server_remove_main(std::vector<std::string> args);
-// `skiff token create`.
+// `skiff token`.
 int token_main(std::vector<std::string> args);
 // `skiff user add|rm|ls`.
 int user_main(std::vector<std::string> args);

@@ -36,6 +36,8 @@ enum class JoinRole : std::uint8_t { server, agent };
 // Returns the kube-system Secret that makes `token` valid until `expires`.
 api::Value token_secret(const JoinToken& token, WallTime expires, std::string_view description,
                         JoinRole role = JoinRole::server);
+// Returns a decoded field of such a Secret, or "".
+std::string token_field(const api::Value& secret, std::string_view field);
 // Validates a token against `document`, the Secret for its ID. Fails with unauthorized.
 Result<void> check_token(const api::Value& document, std::string_view secret, WallTime now);
 

@@ -3,16 +3,18 @@
 // Such a secret cannot contain the CA's hash, so the server proves that it knows the secret
 // instead:
 //
-//   key    = PBKDF2(secret, salt: the SHA-256 of the CA certificate)
-//   proof  = HMAC(key, "proof for ROLE")
+//   key    = PBKDF2(secret, a random salt)
+//   proof  = HMAC(key, "proof for ROLE " + the SHA-256 of the CA certificate)
 //   token  = an ordinary join token (join.hpp) whose SECRET comes from HMAC(key, "token for ROLE")
 //
-//   GET /skiff/v1/token-proofs -> {"ca": PEM, "server": PROOF, "agents": PROOF}  unauthenticated
+//   GET /skiff/v1/token-proofs -> {"ca": PEM, ROLE: {"salt", "proof"}}  unauthenticated
 //
 // A joining machine computes the proof for the CA that it was shown and sends nothing unless it
 // matches, so an on-path attacker cannot substitute a CA. The proofs allow offline guessing, which
-// the minimum length and the slow derivation make expensive. Each derived token is stored as a
-// bootstrap token Secret, so every server accepts it.
+// the minimum length and the slow derivation make expensive.
+//
+// The cluster's secret for a role is the one in the bootstrap token Secret of its derived token.
+// A flag only supplies the first one.
 //
 // Everyone who knows the secret can compute a proof for a CA of their own. A joining machine is
 // safe from that with the form "skiff10::HASH::shared:SECRET", which accepts only the CA with that
@@ -22,6 +24,7 @@
 #include <string>
 #include <string_view>
 
+#include "skiff/client/client.hpp"
 #include "skiff/http/server.hpp"
 #include "skiff/membership/join.hpp"
 #include "skiff/process/start_error.hpp"
@@ -43,6 +46,15 @@ Task<Result<std::string>> resolve_join_token(Env env, std::vector<std::string> s
                                              std::string token, JoinRole role,
                                              process::JoinWait* wait);
 
+// Followed by the role, this names a ConfigMap in kube-system. It records that the role has had a
+// secret, so that a flag does not bring back one that was revoked by deleting its Secret.
+inline constexpr std::string_view kSharedTokenRecordPrefix = "skiff-join-secret-";
+
+// Makes `secret` the only pre-shared token for `role`, in one write. Fails with bad_request if it
+// is too short or is the other role's. Also fails if another command changes the token meanwhile.
+Task<Result<void>> rotate_shared_token(Env env, client::Client* client, JoinRole role,
+                                       std::string secret);
+
 class SharedTokens final : public http::Handler {
  public:
   static constexpr const char* kPath = "/skiff/v1/token-proofs";
@@ -51,20 +63,22 @@ class SharedTokens final : public http::Handler {
   SharedTokens(Env env, const process::ServerOptions& options, registry::Registry& registry,
                std::string ca_pem, std::string cluster_id);
 
-  // Makes the stored tokens match --token and --agent-token, retrying until it succeeds. Does
-  // nothing on a server with --server, whose outdated settings must not restore a revoked token.
-  Task<void> reconcile();
+  // Stores --token and --agent-token if their role has never had a secret, retrying until it
+  // succeeds. Then logs the warnings.
+  Task<void> initialize();
+  // Appends {"what", "advice"} for each of these flags that is not in effect.
+  void append_warnings(api::Value& warnings) const;
   Task<void> handle(http::Request request, http::Exchange& exchange) override;
 
  private:
-  Task<Result<void>> store_token(JoinRole role, std::string secret);
+  Task<Result<void>> store_first_token(JoinRole role);
 
   Env env_;
   const process::ServerOptions& options_;
   registry::Registry& registry_;
   std::string ca_pem_;
   std::string cluster_id_;
-  bool reconciled_ = false;
+  bool initialized_ = false;
 };
 
 }  // namespace skiff::membership

@@ -6,7 +6,7 @@
 
 namespace skiff::process {
 
-// Saves the arguments of main(), and then overwrites the values of --token and --agent-token. Call
+// Saves the arguments of main(), and then overwrites the values of the flags that take tokens. Call
 // once, before any thread starts.
 void hide_tokens(int argc, char** argv);
 

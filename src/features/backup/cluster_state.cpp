@@ -4,6 +4,7 @@
 #include <filesystem>
 
 #include "skiff/api/editors/core.hpp"
+#include "skiff/membership/shared_tokens.hpp"
 #include "skiff/registry/stored_items.hpp"
 
 namespace skiff::backup {
@@ -106,6 +107,11 @@ void remove_published_keys(ClusterState& state) {
 }
 
 void remove_tokens(ClusterState& state) {
+  filter_objects(state, corev1::ConfigMap::kResource, [](const api::Value& object) {
+    const corev1::ConfigMap map(object);
+    return map.metadata().namespace_() != "kube-system" ||
+           !map.name().starts_with(membership::kSharedTokenRecordPrefix);
+  });
   filter_objects(state, corev1::Secret::kResource, [](api::Value& object) {
     if (corev1::Secret(object).type() == "kubernetes.io/service-account-token") {
       for (const char* key : {"token", "ca.crt"})

@@ -195,7 +195,7 @@ const Control kControls[] = {
     {"1.1.19", "PKI directory permissions are restricted", pki_directory},
     {"1.1.20-21", "Certificate and key permissions are restricted", ca_key},
     {"1.2.1", "Anonymous requests are rejected", anonymous_api},
-    {"1.2.2", "No static tokens", nullptr, "? start the server without --token"},
+    {"1.2.2", "No static tokens", nullptr, "? start the server without --token-auth-file"},
     {"1.2.3", "Service external IPs are denied", nullptr,
      "? a ValidatingAdmissionPolicy can refuse spec.externalIPs"},
     {"1.2.4-5", "Kubelet connections use mutual TLS", anonymous_kubelet},

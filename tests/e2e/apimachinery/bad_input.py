@@ -13,7 +13,7 @@ from harness import Cluster, check
 harness.fetch_kubectl()
 harness.enter_namespace()
 TOKEN = "test-token"
-cluster = Cluster(flags=["--token", TOKEN, "--disable", "kubelet,proxy"])
+cluster = Cluster(flags=["--disable", "kubelet,proxy"]).with_admin_token(TOKEN)
 
 
 def refused(*flags, data=None):
@@ -141,7 +141,7 @@ def damaged_database():
 
 
 def full_disk():
-    small = Cluster(flags=["--token", TOKEN, "--disable", "kubelet,proxy", "--https-port", "7443"])
+    small = Cluster(flags=["--disable", "kubelet,proxy", "--https-port", "7443"]).with_admin_token(TOKEN)
     disk = small.data / "disk"
     disk.mkdir()
     if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=12m", "none", str(disk)]).returncode != 0:

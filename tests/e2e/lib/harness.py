@@ -339,6 +339,12 @@ class Cluster:
         config.write_text(json.dumps({"kind": "KubeletConfiguration", "imageGCHighThresholdPercent": 100, **settings}))
         return ["--kubelet-config", str(config)]
 
+    def with_admin_token(self, token):
+        """Makes `token` an administrator's bearer token, and returns the cluster."""
+        (self.data / "tokens.csv").write_text(f"{token},system:admin,admin,system:masters\n")
+        self.flags += ["--token-auth-file", str(self.data / "tokens.csv")]
+        return self
+
     def tail(self, lines=15):
         text = self.log_file.read_text(errors="replace")
         return "\n".join(text.splitlines()[-lines:])
