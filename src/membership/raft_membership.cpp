@@ -4,6 +4,7 @@
 #include <filesystem>
 
 #include "datastore.hpp"
+#include "replaced_members.hpp"
 #include "skiff/base/files.hpp"
 #include "skiff/membership/apiserver_endpoints.hpp"
 #include "skiff/membership/join.hpp"
@@ -172,6 +173,7 @@ Task<Result<void>> RaftMembership::prepare() {
 }
 
 Result<http::Handler*> RaftMembership::connect(const Identity& identity) {
+  permanent_id_ = identity.permanent_id;
   raft::HttpNetworkOptions o;
   o.tls = peer_tls(identity);
   peers_ = std::make_unique<http::Client>(env_, http::ClientOptions{.tls = o.tls});
@@ -278,6 +280,8 @@ Result<std::unique_ptr<store::Log>> RaftMembership::make_log(raft::RaftOptions o
 }
 
 void RaftMembership::start(TaskGroup& group, std::function<void()> removed) {
+  group.spawn("cluster: replaced members",
+              find_replaced_members(env_, log_, permanent_id_, &replaced_members_));
   group.spawn("cluster: record", register_member());
   group.spawn("cluster: voter", become_voter());
   group.spawn("cluster: removal", watch_removal(std::move(removed)));
@@ -517,6 +521,10 @@ api::Value RaftMembership::status() const {
     }
     if (p.receiving_snapshot) one.set("receivingSnapshot", true);
     if (!p.failure.empty()) one.set("error", p.failure);
+    if (std::ranges::count(replaced_members_, p.server.address) > 0) {
+      one.set("healthy", false);
+      one.set("error", "another cluster answers at its address; remove this member and rejoin it");
+    }
     servers.push_back(std::move(one));
   }
   api::Value out = api::Value::object({{"state", s.state},

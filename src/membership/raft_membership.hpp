@@ -94,6 +94,8 @@ class RaftMembership final : public ClusterMembership {
   process::ServerOptions options_;
   RaftMemberState me_;
   bool first_start_ = false;
+  std::string permanent_id_;
+  std::vector<std::string> replaced_members_;  // see find_replaced_members()
   std::unique_ptr<raft::HttpNetwork> network_;
   std::unique_ptr<http::Client> peers_;  // for readiness probes
   std::unique_ptr<raft::Entries> entries_;

@@ -1,5 +1,9 @@
 #include "skiff/server/cluster_api.hpp"
 
+#include <fmt/format.h>
+
+#include "common_settings.hpp"
+#include "skiff/api/helpers/views.hpp"
 #include "skiff/api/schema.hpp"
 #include "skiff/apiserver/apiserver.hpp"
 #include "skiff/apiserver/node_bindings.hpp"
@@ -11,6 +15,7 @@
 #include "skiff/membership/readiness.hpp"
 #include "skiff/membership/trust.hpp"
 #include "skiff/pki/certificate.hpp"
+#include "skiff/store/rejoin_advice.hpp"
 
 namespace skiff::server {
 namespace {
@@ -50,6 +55,7 @@ Task<ClusterApi::Response> ClusterApi::dispatch(const http::Request* request) {
         api::Value::object({{"ca", identity_.ca_pem}, {"time", format_time(env_.clock->wall())}});
     out.set("settings", membership::cluster_settings(options_));
     out.set("cluster", identity_.permanent_id);
+    note_other_cluster(*request);
     co_return out;
   }
   if (path == "/skiff/v1/join" && method == http::Method::post) co_return co_await join(request);
@@ -206,10 +212,37 @@ Task<ClusterApi::Response> ClusterApi::upgrade(bool finalize) {
   co_return out;
 }
 
+// Anyone can make this claim, so only a new cluster reports it, and quotes nothing from it.
+void ClusterApi::note_other_cluster(const http::Request& request) {
+  const std::string* cluster = request.query.find("memberOf");
+  if (cluster == nullptr || *cluster == identity_.permanent_id || !request.connection) return;
+  const auto oldest =
+      registry_.get({api::find_resource("", "v1", "namespaces"), "", "kube-system", ""});
+  if (!oldest) return;
+  const auto created = parse_clamped_time(
+      api::object_meta(registry::object_of(*oldest)->root()).creation_timestamp());
+  if (!created || *created + 24h < env_.clock->wall()) return;
+  other_cluster_ = fmt::format(
+      "this cluster is new, and the machine at {} claims that server {} is a member of another "
+      "cluster",
+      request.connection->peer_address, options_.node_name);
+  if (other_cluster_until_ <= env_.clock->now()) log::error("server", other_cluster_);
+  other_cluster_until_ = env_.clock->now() + 1min;
+}
+
 Task<ClusterApi::Response> ClusterApi::status(bool local) {
   Response out = co_await servers(local);
   if (out && !local && membership_.shared()) co_await measure_readiness(&*out);
   if (!out) co_return out;
+  out->set("settings", common_settings(options_, identity_));
+  if (!local) co_await compare_settings(env_, &options_, &identity_, &*out);
+  if (env_.clock->now() < other_cluster_until_) {
+    const std::string advice = fmt::format(
+        "if skiff status on that machine confirms it, remove the member there and rejoin it; {}",
+        store::kRejoinAdvice);
+    out->member("warnings")
+        .push_back(api::Value::object({{"what", other_cluster_}, {"advice", advice}}));
+  }
   for (const auto& feature : options_.features) feature->add_status(*out);
   if (extend_status_) extend_status_(*out);
   co_return out;

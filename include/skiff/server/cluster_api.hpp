@@ -1,6 +1,7 @@
 // skiff's cluster management endpoints below /skiff/v1/:
 //
-//   GET    ca                  the CA certificate, time and cluster settings; unauthenticated
+//   GET    ca                  the CA certificate, time and cluster settings; unauthenticated.
+//                              ?memberOf=ID: the caller's cluster has a member at this address
 //   POST   join                adds a server; requires a valid token (join.hpp)
 //   POST   node-certificate    {"certificate": PEM, "request": PEM}: renews an expired node
 //                              certificate; requires its private key
@@ -49,6 +50,7 @@ class ClusterApi final : public http::Handler {
   Task<Response> node_certificate(const http::Request* request);
   Task<Response> remove_server(std::string name);
   Task<Response> upgrade(bool finalize);
+  void note_other_cluster(const http::Request& request);
   Task<Response> status(bool local);
   Task<Response> servers(bool local);
   Task<void> measure_readiness(api::Value* report);
@@ -61,6 +63,8 @@ class ClusterApi final : public http::Handler {
   membership::Encryption& encryption_;
   membership::ClusterMembership& membership_;
   std::function<void(api::Value&)> extend_status_;
+  std::string other_cluster_;  // a warning for the status, until the following time
+  TimePoint other_cluster_until_{};
 };
 
 }  // namespace skiff::server
