@@ -24,7 +24,8 @@ set_tests_properties(e2e.documents e2e.installers PROPERTIES RESOURCE_LOCK defau
 # It must complete thousands of TLS handshakes within the server's timeout for a first request.
 set_tests_properties(e2e.anonymous_memory PROPERTIES RUN_SERIAL ON)
 add_test(NAME e2e.failover_etcd COMMAND ${run} failover --etcd)
-set_tests_properties(e2e.failover_etcd PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT ${timeout})
+add_test(NAME e2e.administration_etcd COMMAND ${run} administration --etcd)
+set_tests_properties(e2e.administration_etcd e2e.failover_etcd PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT ${timeout})
 # The same with the oldest kubectl that is still in common use.
 add_test(NAME e2e.kubectl_verbs_1.30 COMMAND ${run} kubectl_verbs)
 set_tests_properties(e2e.kubectl_verbs_1.30 PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT ${timeout} ENVIRONMENT SKIFF_KUBECTL=1.30)

@@ -122,7 +122,7 @@ def start():
         "--audit-log-path",
         str(PUBLIC / "audit.log"),
     ]
-    cluster.start()
+    cluster.with_admin_token(CANARIES["admin token"]).start()
     wait_for("the ServiceAccount", lambda: cluster.kubectl("get", "sa", "default", ok=False).returncode == 0)
     wrong = {"auths": {"127.0.0.1:5000": {"username": "nobody", "password": password}}}
     create(

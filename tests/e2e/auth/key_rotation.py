@@ -19,6 +19,7 @@ harness.enter_namespace()
 GUIDE = (harness.ROOT / "docs/guides/certificates.md").read_text()
 blocks = re.findall(r"^<!-- run by: e2e.key_rotation -->\n```\n(.*?)^```", GUIDE, re.M | re.S)
 LIGHT = ["--disable", "network,proxy,dns,ingress"]
+SECRET = "chosen-before-the-rotation"
 testbed = TestCluster(flags=LIGHT, agents="c")
 a, b, c = (testbed.servers[n] for n in "abc")
 offline = testbed.servers["d"] = Agent(testbed, "d", 4)
@@ -140,7 +141,7 @@ def start_with_supplied_keys():
         )
     openssl("genrsa", "-traditional", "-out", work / "tokens.key", 2048)
     run_block(a)
-    a.start("--cluster-init", seconds=60)
+    a.start("--cluster-init", "--agent-token", SECRET, seconds=60)
     b.start(*join_flags(new_token()), seconds=60)
     seen["old join token"] = new_token("--agent")
     for agent in c, offline:
@@ -230,7 +231,8 @@ def an_agent_joins_again_with_its_key():
     check(
         "does not match the token" in offline.refused(*join_flags(seen["old join token"])), "the old join token works"
     )
-    offline.begin(*join_flags(new_token("--agent")), *LIGHT)
+    prefix = new_token("--agent").rpartition("::")[0]
+    offline.begin(*join_flags(f"{prefix}::shared:{SECRET}"), *LIGHT)
     wait_for_kubelet("d")
     offline.stop()
 
