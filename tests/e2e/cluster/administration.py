@@ -53,7 +53,8 @@ def run(command):
 
 
 def injected(command, calls, action):
-    return ["strace", "-f", "-o", "/dev/null", f"--trace={calls}", f"--inject={calls}:{action}", *command]
+    strace = ["strace", "-f", "-o", "/dev/null", "-E", "LSAN_OPTIONS=detect_leaks=0"]  # the leak check needs ptrace
+    return [*strace, f"--trace={calls}", f"--inject={calls}:{action}", *command]
 
 
 def together(*commands):
@@ -209,7 +210,7 @@ def snapshot_commands():
     killed_midway(skiff(a, "snapshot", "save", saved / "killed.snapshot"), "fsync")
     check(len(os.listdir(saved)) == 3, os.listdir(saved))
     c.stop()
-    c.start("--snapshot-dir", saved, "--snapshot-keep", "2")
+    c.start("--snapshot-dir", saved, "--snapshot-retention", "2")
     wait_for_servers()
     with concurrent.futures.ThreadPoolExecutor() as pool:
         statuses = list(pool.map(lambda _: c.request("POST", "/skiff/v1/snapshots", timeout=60)[0], range(4)))
