@@ -27,6 +27,10 @@ std::string shared_token_id(JoinRole role) {
   return role == JoinRole::server ? "server" : "agents";
 }
 
+JoinRole other_role(JoinRole role) {
+  return role == JoinRole::server ? JoinRole::agent : JoinRole::server;
+}
+
 struct DerivedToken {
   JoinToken token;
   std::string proof;
@@ -76,8 +80,7 @@ Task<Result<api::ObjectPtr>> get_if_present(client::Client* client, client::Ref 
 // Fails unless the stored Secret is still `replaced`, which is null if there was none.
 Task<Result<void>> write_shared_token(Env env, client::Client* client, JoinRole role,
                                       std::string secret, api::ObjectPtr replaced) {
-  const client::Ref other_ref =
-      shared_token_ref(role == JoinRole::server ? JoinRole::agent : JoinRole::server);
+  const client::Ref other_ref = shared_token_ref(other_role(role));
   SKIFF_CO_TRY(const api::ObjectPtr other, co_await get_if_present(client, other_ref));
   if (!process::is_shared_token(secret) ||
       (other && token_field(other->root(), kSecretField) == secret)) {
@@ -149,7 +152,7 @@ Task<Result<std::string>> verify_proofs(Env env, std::string server, SharedToken
   }
   const auto ca = pki::Certificate::from_pem(ca_pem);
   if (!ca) co_return annotate(ca.error(), context);
-  for (const JoinRole offered : {JoinRole::agent, JoinRole::server}) {
+  for (const JoinRole offered : {role, other_role(role)}) {
     const api::Value offer = proofs[shared_token_id(offered)];
     if (!offer.is_object()) continue;
     Task<std::string> deriving = derive_cluster_key(env, token.secret, offer["salt"].as_string());

@@ -240,7 +240,7 @@ def check_start(server, *flags):
 
 def cluster_reset():
     together(*(server.command("--cluster-reset") for server in (a, a, b)))
-    killed_midway(c.command("--cluster-reset"), "fsync")
+    killed_midway(c.command("--cluster-reset"), "fdatasync")
     for server in servers:
         check_start(server)
 
