@@ -131,9 +131,8 @@ class Server {
     }
     SKIFF_CO_CHECK(check_port_of_new_server(options_));
     SKIFF_CO_CHECK(process::claim_data_dir(options_.data_dir));
+    SKIFF_CO_TRY(data_lock_, co_await process::lock_data_dir(env_.clock, options_.data_dir));
     if (ipv6_only) SKIFF_CO_CHECK(agent::record_ipv6_only(options_.data_dir));
-    // If the previous process keeps running, a later step fails with a specific error.
-    co_await process::lock_data_dir(env_.clock, options_.data_dir);
     process::free_space_if_full(options_.data_dir);
     if (has_database()) SKIFF_CO_CHECK(process::check_state_is_present(options_));
     membership_ = membership::make_membership(critical_component_env(env_, "store"), options_);
@@ -274,12 +273,6 @@ class Server {
     api_options.kubelet_tls = kubelet_client_tls(identity_);
     api_options.own_node = options_.node_name;
     if (options_.binds_one_address()) api_options.own_node_address = options_.bind_address;
-    if (!options_.token.empty() && options_.server.empty()) {
-      registry::User user;
-      user.name = "system:admin";
-      user.groups = {"system:masters"};
-      api_options.static_tokens.push_back({options_.token, std::move(user)});
-    }
     SKIFF_CO_CHECK(process::add_token_file(options_.access->token_file, api_options.static_tokens));
     api_options.client_ca_pem = identity_.client_ca_pem;
     api_options.front_proxy = membership::tls_identity(identity_.front_proxy);
@@ -310,7 +303,7 @@ class Server {
         env_, options_, *registry_, identity_.ca_pem, identity_.cluster_id);
     mux_.mount(membership::SharedTokens::kPath, shared_tokens_.get());
     supervise(env_, "shared-tokens", core_tasks_, [this](TaskGroup& group) {
-      group.spawn("pre-shared tokens", shared_tokens_->reconcile());
+      group.spawn("pre-shared tokens", shared_tokens_->initialize());
     });
     api_->mount(membership::kTunnelPath, tunnels_.get());
     zpages_ = process::apiserver_zpages(&clock_, &options_);
@@ -332,6 +325,7 @@ class Server {
   void add_own_status(api::Value& status) const {
     api::Value out = supervision_.warnings();
     if (worker_) worker_->problems().append_unpublished(out);
+    shared_tokens_->append_warnings(out);
     agent::append_ca_expiry(identity_.ca_pem, clock_.wall(), out);
     for (const api::Value& warning : out.items()) status.member("warnings").push_back(warning);
     status.erase("tunnels");
@@ -529,6 +523,7 @@ class Server {
     if (membership_) co_await membership_->stop();
   }
 
+  UniqueFd data_lock_;
   process::ServerOptions options_;
   RealClock clock_;
   SystemRandom random_;

@@ -23,7 +23,7 @@ set_tests_properties(e2e.client_libraries e2e.envtest_go e2e.sample_operator e2e
 set_tests_properties(e2e.documents e2e.installers PROPERTIES RESOURCE_LOCK default_cgroup)
 # It must complete thousands of TLS handshakes within the server's timeout for a first request.
 set_tests_properties(e2e.anonymous_memory PROPERTIES RUN_SERIAL ON)
-foreach(name encryption_commands failover)
+foreach(name administration encryption_commands failover)
   add_test(NAME e2e.${name}_etcd COMMAND ${run} ${name} --etcd)
   set_tests_properties(e2e.${name}_etcd PROPERTIES LABELS e2e SKIP_RETURN_CODE 77 TIMEOUT ${timeout})
 endforeach()
