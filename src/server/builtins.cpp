@@ -1,6 +1,7 @@
 #include "builtins.hpp"
 
 #include "skiff/api/editors/storage.hpp"
+#include "skiff/api/helpers/default_class.hpp"
 #include "skiff/api/views/discovery.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/feature/builtin_objects.hpp"
@@ -12,6 +13,7 @@ namespace builtins {
 
 using api::ObjectPtr;
 using api::Value;
+using api::storagev1::StorageClass;
 using client::Ref;
 
 // Deletes the built-in Service unless it has the wanted address. Its controller recreates it.
@@ -42,19 +44,18 @@ Task<Result<void>> sync_storage_class(client::Client* client, bool enabled) {
   Value document = wellknown::local_path_class();
   const Ref ref = classes.of(document);
   const ObjectPredicate is_builtin = [](const api::Object& o) {
-    return api::storagev1::StorageClass(o.root()).provisioner() ==
-           wellknown::local_path::kProvisioner;
+    return StorageClass(o.root()).provisioner() == wellknown::local_path::kProvisioner;
   };
   if (!enabled) co_return co_await remove_builtin_object(client, ref, is_builtin);
   Result<ObjectPtr> present = co_await client->get(ref);
   if (!present && present.error().code == Code::not_found) {
     // As the newest default, it would take the place of the cluster's.
-    constexpr const char* kIsDefault = "storageclass.kubernetes.io/is-default-class";
     const client::ListOptions all;
-    SKIFF_CO_TRY(const client::List others, co_await client->list(classes, all));
-    for (const ObjectPtr& other : others.items) {
-      if (other->annotations()[kIsDefault].as_string() != "true") continue;
-      api::edit<api::storagev1::StorageClass>(document).metadata().annotations().erase(kIsDefault);
+    SKIFF_CO_TRY(const client::List list, co_await client->list(classes, all));
+    const std::vector<api::Ptr<StorageClass>> others(list.items.begin(), list.items.end());
+    const auto& keys = api::kDefaultStorageClassAnnotations;
+    if (!api::default_class(others, keys).empty()) {
+      api::edit<StorageClass>(document).metadata().annotations().erase(keys[0]);
     }
     present = co_await client->create(classes, std::move(document));
   }
