@@ -64,6 +64,8 @@ Task<Result<void>> resume_validation(Core* core, const Write* write, const Write
   co_return co_await core->chain.resume_validation(&request, &plan->validation);
 }
 
+constexpr std::size_t kExpansion = 4;  // from JSON to a document
+constexpr std::size_t kTypicalRequestBytes = 4096;
 constexpr std::size_t kLargeWriteBytes = 128 * 1024;
 
 // Smaller writes take less time than handing their steps to another thread.
@@ -72,7 +74,6 @@ constexpr std::size_t kMinBatchedBytes = 4096;
 // Estimates the memory of the documents that a write works on, in bytes. Some small requests can
 // cause much work, such as custom resources with defaults and CEL rules; they count as large.
 std::size_t size_of_work(const Core& core, const Write& write) {
-  constexpr std::size_t kExpansion = 4;  // from JSON to a document
   const Target& t = write.target;
   std::size_t bytes = write.object.footprint();
   if (!t.name.empty()) {
@@ -184,7 +185,9 @@ void begin_attempt(PendingWrite& job) {
   job.admitted_at.reset();
   const Write& write = job.write;
   const bool consumed = write.type == Write::Type::create || write.type == Write::Type::update;
-  if (consumed && job.original.empty()) job.original = api::to_json(write.object);
+  if (!consumed || !job.original.empty()) return;
+  job.original.reserve(std::min(job.work_bytes / kExpansion, kTypicalRequestBytes));
+  api::append_json(job.original, write.object);
 }
 
 // Deletions and requests such as a Binding have no steps that are worth it. Other writes of custom

@@ -13,6 +13,23 @@ void add_charges(QuotaCharges& to, const QuotaCharges& more) {
   for (const auto& [quota, amounts] : more) api::add(to[quota], amounts);
 }
 
+// Every write of a burst sums all earlier ones. Most are equal, so each value is parsed once.
+Result<QuotaCharges> total_charges(const std::vector<ItemPtr>& reservations) {
+  std::map<std::string_view, QuotaCharges> parsed;
+  QuotaCharges total;
+  for (const ItemPtr& item : reservations) {
+    QuotaCharges& charges = parsed[item->value];
+    if (charges.empty()) {
+      SKIFF_TRY(const Value value, api::parse_json(item->value));
+      for (const api::Member& quota : value.members()) {
+        charges[std::string(quota.name)] = api::amounts_of(quota.value);
+      }
+    }
+    add_charges(total, charges);
+  }
+  return total;
+}
+
 }  // namespace
 
 QuotaReservation::QuotaReservation(Core& core, const std::string& ns)
@@ -51,18 +68,14 @@ Task<Result<store::Guard>> QuotaReservation::confirm(const QuotaRequest* request
     // A reservation whose objects are committed counts twice until it is released, which can only
     // make this write wait.
     const std::vector<ItemPtr> others = earlier();
-    QuotaCharges in_flight = confirmed_;
-    for (const ItemPtr& item : others) {
-      SKIFF_CO_TRY(const Value value, api::parse_json(item->value));
-      for (const api::Member& quota : value.members()) {
-        api::add(in_flight[std::string(quota.name)], api::amounts_of(quota.value));
-      }
-    }
+    SKIFF_CO_TRY(QuotaCharges in_flight, total_charges(others));
+    add_charges(in_flight, confirmed_);
     if (others.empty() || core_.quotas.recheck(core_, *request, in_flight)) break;
-    if (core_.env.clock->now() < deadline) {
+    if (core_.env.clock->now() >= deadline) SKIFF_CO_CHECK(co_await erase_items(&core_, others));
+    // Many writes may be waiting for a slow disk, and each would get the same sum again.
+    const Revision checked = core_.store.revision();
+    while (core_.store.revision() == checked && core_.env.clock->now() < deadline) {
       co_await core_.env.clock->sleep_for(backoff.next());
-    } else {
-      SKIFF_CO_CHECK(co_await erase_items(&core_, others));
     }
   }
   add_charges(confirmed_, *charges);

@@ -191,4 +191,21 @@ TEST_CASE("race: a write does not release the quota of another with the same nam
   CHECK(created == 1);
 }
 
+TEST_CASE("race: a burst of writes fills a quota exactly") {
+  Server s(GENERATE(false, true));
+  s.add(client::resources::kResourceQuotas.in("default"),
+        "{metadata: {name: q}, spec: {hard: {configmaps: 60}}}");
+  int ended = 0;
+  for (int i = 0; i < 100; ++i) {
+    asio::co_spawn(s.io, s.client->create(kMaps, yaml("metadata: {generateName: a}"), {}),
+                   [&](const std::exception_ptr&, const Result<ObjectPtr>& result) {
+                     if (!result) s.errors.insert(result.error().code);
+                     ++ended;
+                   });
+  }
+  while (ended < 100) s.step();
+  CHECK(s.errors.size() == 40);
+  CHECK(s.errors.count(Code::forbidden) == 40);
+}
+
 }  // namespace skiff::test::races_test
