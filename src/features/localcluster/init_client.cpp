@@ -42,6 +42,7 @@ Task<void> InitClient::read_messages() {
   for (;;) {
     co_await control_.async_wait(asio::posix::stream_descriptor::wait_read, asio::use_awaitable);
     const auto message = receive_init_message(init_.control);
+    if (!message && message.error().code == Code::unavailable) continue;  // a spurious wakeup
     if (!message) {
       tcp_sockets_.close();
       udp_sockets_.close();
