@@ -49,9 +49,11 @@ void set_state(api::Editor<corev1::ContainerState> state, corev1::Pod pod,
   }
   const auto waiting = in.waiting.find(container.name());
   if (s != nullptr && s->state == ContainerState::exited) {
-    // Before a restart, the state is waiting and the termination moves to lastState.
-    const bool awaits_restart = !in.ended && waiting != in.waiting.end() &&
-                                !is_ephemeral(pod, container.name()) &&
+    // Before a restart, the state is waiting and the termination moves to lastState. The API lets
+    // no container leave the terminated state unless its exit code calls for a restart.
+    const bool pending =
+        waiting != in.waiting.end() || in.observed.must_restart.contains(container.name());
+    const bool awaits_restart = !in.ended && pending && !is_ephemeral(pod, container.name()) &&
                                 should_restart(pod, container, in.observed);
     if (!awaits_restart) return set_terminated(state, *s, in);
   }

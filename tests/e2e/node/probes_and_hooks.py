@@ -84,6 +84,12 @@ def start():
         *(pod(c["name"], [c]) for c in probed("readinessProbe", FAILING) + probed("livenessProbe", UNKNOWN)),
         pod("hooks", [container(name, lifecycle={"postStart": hook}) for name, hook in HOOKS.items()]),
         busybox_pod(
+            "hung",
+            "trap 'exit 0' TERM; sleep 1000 & wait",
+            {"livenessProbe": {"tcpSocket": {"port": 1}, "periodSeconds": 1}},
+            restartPolicy="OnFailure",
+        ),
+        busybox_pod(
             "overfull",
             "seq 500000 >/v/file; sleep 1000",
             {"volumeMounts": [{"name": "v", "mountPath": "/v"}]},
@@ -111,6 +117,10 @@ def probes_that_cannot_run_kill_nothing():
         check(not has_event(name, "failed liveness probe"), f"{name} was killed")
 
 
+def a_hung_container_restarts_although_it_exits_with_0():
+    wait_for("the restart", lambda: statuses("hung")[0]["restartCount"] > 0)
+
+
 def hooks_follow_redirects_and_fall_back_to_http():
     for name in HOOKS:
         headers = wait_for(f"the hook {name}", lambda: requests.get(f"/200/{name}"))
@@ -127,6 +137,7 @@ STEPS = [
     probes_fail,
     probes_pass,
     probes_that_cannot_run_kill_nothing,
+    a_hung_container_restarts_although_it_exits_with_0,
     hooks_follow_redirects_and_fall_back_to_http,
     an_own_limit_is_no_disruption,
 ]
