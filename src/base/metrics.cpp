@@ -10,7 +10,7 @@ namespace skiff::metrics {
 namespace {
 
 std::string number(double value) {
-  if (value == std::floor(value) && std::abs(value) < 1e15) {
+  if (value == std::floor(value) && std::abs(value) < 1e18) {
     return std::to_string(static_cast<long long>(value));
   }
   char buffer[32];  // 15 digits keep the fraction of a Unix time
