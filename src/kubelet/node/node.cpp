@@ -419,7 +419,10 @@ Task<bool> NodeReporter::needs_registration(Result<Ptr<corev1::Node>> node) {
   earlier.resource_version = std::to_string(existed_at_);
   earlier.resource_version_match = "Exact";
   const auto list = co_await nodes_.list(key_.ns, earlier);
-  if (!list) co_return list.error().code == Code::expired;
+  if (!list) {
+    const Error& error = list.error();
+    co_return error.code == Code::expired || has_cause(error, "ResourceVersionTooLarge");
+  }
   if (list->items.empty()) co_return true;
   log::warn("kubelet", "the Node was deleted; restart skiff to register it again");
   existed_at_ = 0;

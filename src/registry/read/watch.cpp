@@ -14,6 +14,14 @@
 namespace skiff::registry {
 namespace {
 
+// With a wrong clock, a fork of the history can continue below the revisions that it has lost. A
+// watch would wait for such a revision forever. No server lags that far behind the others.
+bool is_of_lost_history(Revision requested, Revision newest) {
+  constexpr Revision kLowestFork = 1'000'000'000;
+  constexpr Revision kMaxLag = 1'000'000;
+  return newest >= kLowestFork && requested > newest + kMaxLag;
+}
+
 // Gives the required fields their zero values, because generated clients check even a bookmark for
 // them. Upstream also writes the optional `spec`, whose null lists those clients refuse.
 void add_required_fields(const api::Type& type, api::Value& doc) {
@@ -209,6 +217,8 @@ Result<std::unique_ptr<Watcher>> start_watch(Core& core, const Target& target,
     initial = std::move(page.items);
   } else if (requested == 0) {
     known = newest;
+  } else if (is_of_lost_history(requested, newest)) {
+    return errors::expired("the resource version is not in this cluster's history; list again");
   }
   // Wait for a future revision, and skip the events before it.
   watch_options.after = std::min(known, newest);

@@ -21,6 +21,7 @@ testbed = TestCluster()
 a, b, c = (testbed.servers[n] for n in "abc")
 agent = testbed.servers["d"] = Agent(testbed, "d", 4)
 SNAPSHOT = str(testbed.directory / "before-the-agent.snapshot")
+FIRST_RESTORED = testbed.directory / "first-restored"
 
 
 def section(guide, title):
@@ -99,6 +100,10 @@ def restore(snapshot):
         server.stop()
     move_out(a, section("backup-and-restore.md", "Restore a high-availability cluster"))
     testbed.command("snapshot", "restore", snapshot)
+    if not FIRST_RESTORED.exists():
+        FIRST_RESTORED.mkdir(0o700)
+        for path in a.data.glob("state.db*"):
+            shutil.copy(path, FIRST_RESTORED)
     a.start("--cluster-init")
     rejoin(b, c)
     check_expired(lost)
@@ -122,6 +127,11 @@ def an_agent_that_joined_after_the_snapshot_returns():
     check(pods_on(agent) == before, "the pod was restarted")
 
 
+def metrics_show_a_large_revision_exactly():
+    line = re.search("^skiff_store_revision (.*)", a.get("/metrics")[1], re.M)
+    check(line[1].isdigit(), line[0])
+
+
 def undo_says_that_the_history_is_cut():
     error = testbed.command("undo", "secret", "kept", ok=False).stderr
     check("nothing to undo" not in error and "--history-bytes" in error, error)
@@ -129,6 +139,19 @@ def undo_says_that_the_history_is_cut():
 
 def the_same_snapshot_is_restored_again():
     restore(SNAPSHOT)
+    wait_for("the agent's Node", lambda: read("/api/v1/nodes/d"), 60)
+    wait_until_running("early")
+
+
+def the_agent_follows_a_restore_with_a_clock_that_is_behind():
+    """The database of the first restore stands for it: its revisions are below those that the agent has seen."""
+    for server in (a, b, c):
+        server.stop()
+    move_out(a, section("backup-and-restore.md", "Restore a high-availability cluster"))
+    testbed.command("snapshot", "restore", SNAPSHOT)
+    shutil.copytree(FIRST_RESTORED, a.data, dirs_exist_ok=True)
+    a.start("--cluster-init")
+    rejoin(b, c)
     wait_for("the agent's Node", lambda: read("/api/v1/nodes/d"), 60)
     wait_until_running("early")
 
@@ -231,8 +254,10 @@ def every_server_restarts_and_reads_the_secret():
 STEPS = [
     three_servers_and_an_agent_start,
     an_agent_that_joined_after_the_snapshot_returns,
+    metrics_show_a_large_revision_exactly,
     undo_says_that_the_history_is_cut,
     the_same_snapshot_is_restored_again,
+    the_agent_follows_a_restore_with_a_clock_that_is_behind,
     the_agent_follows_a_cluster_reset,
     a_server_is_removed,
     a_server_that_is_cut_off_saves_no_snapshot_and_is_removed,
