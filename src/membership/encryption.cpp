@@ -1,12 +1,17 @@
 #include "skiff/membership/encryption.hpp"
 
+#include <fcntl.h>
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <algorithm>
+#include <filesystem>
 
 #include "key_record.hpp"
 #include "skiff/api/schema.hpp"
+#include "skiff/base/atomic_file.hpp"
 #include "skiff/base/files.hpp"
+#include "skiff/base/unique_fd.hpp"
 #include "skiff/linux/program.hpp"
 #include "skiff/store/format.hpp"
 
@@ -34,6 +39,18 @@ Result<void> check_can_be_encrypted(const std::string& resource) {
                                      ? "Leases and Events are not encrypted"
                                      : "unknown resource; use plural names with their API group, "
                                        "such as secrets or deployments.apps"));
+}
+
+// A key that the user has just written may be the only one that opens the store a moment later.
+Result<void> sync_key_file(const std::string& path) {
+  std::error_code ec;
+  const std::string target = std::filesystem::canonical(path, ec);
+  if (ec || !std::filesystem::is_regular_file(target, ec)) return {};  // such as a pipe
+  const UniqueFd file(::open(target.c_str(), O_RDONLY | O_CLOEXEC));
+  if (file && ::fsync(file.get()) == 0) return files::sync_parent_directory(target);
+  const int code = errno;
+  if (code == EINVAL || code == EROFS) return {};  // read-only media
+  return errno_error(code, "failed to sync " + path);
 }
 
 class RootKeyEncryptor final : public store::Encryptor {
@@ -199,6 +216,7 @@ Result<pki::EncryptionKeys> Encryption::read_root_keys() const {
   if (!text) return annotate(text.error(), "encryption keys");
   auto keys = pki::EncryptionKeys::parse(*text);
   if (!keys) return annotate(keys.error(), "encryption keys of " + origin());
+  if (source_ == Source::file) SKIFF_CHECK(sync_key_file(location_));
   return keys;
 }
 
@@ -225,7 +243,7 @@ std::string Encryption::keys_for_snapshot() const {
 }
 
 Result<std::string> run_key_command(const std::string& command, Duration limit) {
-  const std::string what = "\"" + command + "\"";
+  const std::string what = "the key command";  // its text may contain credentials
   auto result = sys::run_program({.argv = {"sh", "-c", command}, .timeout = limit});
   if (!result && result.error().code == Code::timeout) {
     return Error{Code::unavailable, what + " timed out"};

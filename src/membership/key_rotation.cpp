@@ -38,6 +38,13 @@ bool has_reported_next_root_key(const KeyRecord& record, const std::string& serv
   return found != record.servers.end() && found->second.next_root_key == record.next_root_key;
 }
 
+// A server that has yet to get the next root key must not cancel it, unless no server has it.
+bool may_cancel_next_root_key(const KeyRecord& record, const std::string& server) {
+  const auto has_key = [&](const auto& s) { return has_reported_next_root_key(record, s.first); };
+  return has_reported_next_root_key(record, server) ||
+         std::ranges::none_of(record.servers, has_key);
+}
+
 // A resource is encrypted if any server asks for it.
 KeyRecord::Resources wanted_resources(const KeyRecord& record) {
   if (record.servers.empty()) return record.resources;
@@ -175,7 +182,7 @@ Task<Result<void>> KeyRotation::reload() {
                                "skiff encryption status reports it as no longer needed",
                                record.root_key, encryption_.origin())};
     }
-    if (has_reported_next_root_key(record, encryption_.node_name()) &&
+    if (may_cancel_next_root_key(record, encryption_.node_name()) &&
         !keys.contains(record.next_root_key)) {
       record.wrapped.erase(std::exchange(record.next_root_key, ""));
     }
@@ -355,6 +362,8 @@ Result<void> KeyRotation::plan(KeyRecord& record, const std::set<std::string>& s
   const bool changes_root = !record.next_root_key.empty() && std::ranges::all_of(servers, is_ready);
   if (!changes_root && !is_reencrypting(record)) return {};
   const pki::EncryptionKeys roots = encryption_.root_keys();
+  // A new data key is wrapped with both root keys. follow() reports the missing one.
+  if (!record.next_root_key.empty() && !roots.contains(record.next_root_key)) return {};
   SKIFF_TRY(const pki::EncryptionKeys data_keys, record.unwrap(roots, encryption_.origin()));
   if (changes_root) {
     record.retired[record.root_key] = format_time(env_.clock->wall());

@@ -3,6 +3,7 @@
 
 The data directory is on an ext4 file system of its own. strace reports each fsync, and the file system is then shut down without
 flushing its journal, which loses everything that was not synced. By default every 13th fsync is tried; with the argument `all`, each."""
+import base64
 import fcntl
 import itertools
 import os
@@ -22,12 +23,21 @@ STRIDE = 1 if sys.argv[1:] == ["all"] else 13
 cluster = harness.Cluster()
 HOME = cluster.data
 DISK, IMAGE = HOME / "disk", HOME / "disk.img"
-cluster.data = DISK / "skiff"
-cluster.kubeconfig, cluster.state = cluster.data / "kubeconfig", harness.state_dir(cluster.data)
+
+
+def set_data_dir(path):
+    cluster.data, cluster.kubeconfig, cluster.state = path, path / "kubeconfig", harness.state_dir(path)
 
 
 def run(*args):
     subprocess.run(args, check=True, capture_output=True)
+
+
+def mount_new_disk():
+    DISK.mkdir(exist_ok=True)
+    IMAGE.unlink(missing_ok=True)
+    run("mke2fs", "-q", "-t", "ext4", IMAGE, "256M")
+    run("mount", "-o", "loop", IMAGE, DISK)
 
 
 def unmount():
@@ -74,12 +84,10 @@ def cut_first_start(syncs):
 
 def cuts(*flags):
     def step():
+        set_data_dir(DISK / "skiff")
         cluster.flags = list(flags)
-        DISK.mkdir(exist_ok=True)
         for syncs in itertools.count(1, STRIDE):
-            IMAGE.unlink(missing_ok=True)
-            run("mke2fs", "-q", "-t", "ext4", IMAGE, "256M")
-            run("mount", "-o", "loop", IMAGE, DISK)
+            mount_new_disk()
             was_ready = cut_first_start(syncs)
             unmount()
             run("mount", "-o", "loop", IMAGE, DISK)
@@ -97,10 +105,22 @@ def cuts(*flags):
     return step
 
 
+def a_root_key_that_its_owner_did_not_sync():
+    set_data_dir(HOME / "skiff")  # only the key is on the disk
+    mount_new_disk()
+    (DISK / "keys").write_bytes(base64.b64encode(os.urandom(32)))
+    cluster.flags = ["--disable", "kubelet,network,proxy,dns,ingress", "--encryption-keys", str(DISK / "keys")]
+    cut_first_start(sys.maxsize)
+    unmount()
+    run("mount", "-o", "loop", IMAGE, DISK)
+    cluster.start(60)
+    cluster.kill()
+    unmount()
+
+
+STEPS = [a_root_key_that_its_owner_did_not_sync, named("single_server", cuts()), named("raft", cuts("--cluster-init"))]
 try:
-    code = harness.run_steps(
-        "first_start_power_cuts", [named("single_server", cuts()), named("raft", cuts("--cluster-init"))], cluster
-    )
+    code = harness.run_steps("first_start_power_cuts", STEPS, cluster)
 finally:
     subprocess.run(["umount", "-Rl", DISK], capture_output=True)
     shutil.rmtree(HOME, ignore_errors=True)

@@ -160,7 +160,8 @@ TEST_CASE("encryption: missing or invalid keys produce a one-line error") {
 TEST_CASE("keys are read from a command, with a timeout") {
   CHECK(run_key_command("printf 'a\\nb\\n'", 10s).value() == "a\nb\n");
   CHECK(run_key_command("echo no >&2; exit 3", 10s).error().message.ends_with(" failed"));
-  CHECK(run_key_command("sleep 60", 50ms).error().message == "\"sleep 60\" timed out");
+  CHECK(run_key_command("TOKEN=canary false", 10s).error().message == "the key command failed");
+  CHECK(run_key_command("sleep 60", 50ms).error().message == "the key command timed out");
   // The shell's children exit too, which closes their end of this pipe.
   int ends[2];
   REQUIRE(::pipe(ends) == 0);
@@ -170,7 +171,8 @@ TEST_CASE("keys are read from a command, with a timeout") {
   pollfd closed{ends[0], POLLIN, 0};
   CHECK(::poll(&closed, 1, 10'000) == 1);
   ::close(ends[0]);
-  CHECK(run_key_command("yes", 10s).error().message == "\"yes\" exceeded the output size limit");
+  CHECK(run_key_command("yes", 10s).error().message ==
+        "the key command exceeded the output size limit");
 }
 
 TEST_CASE("encryption: an interrupted rotation resumes, and rewrites each object once") {
@@ -258,6 +260,22 @@ TEST_CASE("encryption: only a server that had the next root key can cancel it") 
   REQUIRE(ok(finish(c.loop, b.reload())));
   CHECK(c.status()["done"].as_bool());
   CHECK_FALSE(c.unlock(c.new_key).has_value());
+}
+
+TEST_CASE("encryption: any server can cancel a next root key that none has") {
+  Cluster c;
+  KeyRotation& a = c.start("a", c.old_key).keys;
+  c.start("b", c.both);
+  c.servers.erase("b");
+  REQUIRE(ok(finish(c.loop, a.rotate_data_key())));
+  SECTION("its server restarts without it") { c.start("b", c.old_key); }
+  SECTION("its server is removed") { c.members.names.erase("b"); }
+  const api::Value before = c.status();
+  CHECK(before.has("nextRootKey"));
+  REQUIRE(ok(finish(c.loop, a.reload())));
+  CHECK(c.status()["done"].as_bool());
+  CHECK(c.status()["encrypting"] != before["encrypting"]);
+  CHECK(ok(c.unlock(c.old_key)));
 }
 
 TEST_CASE("encryption: a server that joins does not inherit the report of its name") {
