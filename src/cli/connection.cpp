@@ -37,12 +37,10 @@ Task<Result<std::shared_ptr<client::HttpClient>>> make_admin_client(Env env, std
 }
 
 Task<Result<std::shared_ptr<client::HttpClient>>> make_member_client(Env env,
-                                                                     ClusterSelector selector,
-                                                                     std::string url) {
+                                                                     ClusterSelector selector) {
   SKIFF_CO_TRY(auto access, co_await load_access(env, selector));
   // This name is in every server's certificate, regardless of its address.
   access.tls.server_name = "kubernetes";
-  if (!url.empty()) access.server = std::move(url);
   co_return std::make_shared<client::HttpClient>(env, std::move(access));
 }
 

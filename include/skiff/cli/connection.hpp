@@ -18,11 +18,9 @@ Task<Result<client::ClusterAccess>> load_access(Env env, ClusterSelector selecto
 Task<Result<std::shared_ptr<client::HttpClient>>> make_client(Env env, ClusterSelector selector);
 // A client for the administrator of the server in `data_dir`; unavailable if it has never run.
 Task<Result<std::shared_ptr<client::HttpClient>>> make_admin_client(Env env, std::string data_dir);
-// A client for the selected cluster's server at `url`, or the kubeconfig's if that is empty. Any
-// address of the server will do.
+// A client for the selected cluster's server. Any address of the server will do.
 Task<Result<std::shared_ptr<client::HttpClient>>> make_member_client(Env env,
-                                                                     ClusterSelector selector,
-                                                                     std::string url = "");
+                                                                     ClusterSelector selector);
 // Sends `body`, if any, as JSON, and parses the response. Waits for at most a minute.
 Task<Result<api::Value>> send_request(client::HttpClient* client, http::Method method,
                                       std::string path, std::string body = "");
