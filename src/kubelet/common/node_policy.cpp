@@ -1,5 +1,6 @@
 #include "common/node_policy.hpp"
 
+#include "common/provisioned_volume.hpp"
 #include "skiff/api/codec.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/schema.hpp"
@@ -71,8 +72,14 @@ Result<void> check_volume_policy(SecurityLevel level, corev1::PersistentVolume v
                                  const std::string& storage_dir) {
   if (level == SecurityLevel::privileged) return {};
   const auto spec = volume.spec();
-  const bool is_local_path = !spec.has_nfs() && spec.has_local() &&
-                             spec.local().path() == storage_dir + "/" + volume.name();
+  // The recorded path of a provisioned volume is not used, and is stale in a moved data directory.
+  const bool in_storage =
+      is_provisioned(volume) || spec.local().path() == storage_dir + "/" + volume.name();
+  const bool is_local_path = !spec.has_nfs() && in_storage;
+  // Options such as "move" and "X-mount.subdir" change what mount(8) does on the host.
+  if (is_local_path && spec.has_local() && !spec.mount_options().empty()) {
+    return policy_refusal(level, "PersistentVolume \"" + volume.name() + "\" has mountOptions");
+  }
   if (is_file_name(volume.name()) && (spec.has_csi() || is_local_path)) return {};
   return policy_refusal(level,
                         "PersistentVolume \"" + volume.name() +

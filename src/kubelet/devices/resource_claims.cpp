@@ -140,18 +140,22 @@ Task<Result<Ptr<resourcev1::ResourceClaim>>> DraManager::read_claim(PodPtr pod,
                                            ") is not allowed to use ResourceClaim " + name + " (" +
                                            (*claim)->uid() + ")"};
   }
-  const auto is_named = [&](auto entry) { return entry.resource_claim_name() == name; };
-  const bool generated = pod->status().resource_claim_statuses().find_if(is_named).is_set();
-  if (generated && api::controller_of(**claim).uid() != pod->uid()) {
-    co_return invalid(
-        fmt::format("ResourceClaim {} was not created for pod {}", name, pod->name()));
+  // A pod keeps its claim after a reboot, even if labels or owners have changed.
+  const auto known = claims_.find((*claim)->uid());
+  if (known == claims_.end() || !known->second.pods.contains(pod->uid())) {
+    const auto is_named = [&](auto entry) { return entry.resource_claim_name() == name; };
+    const bool generated = pod->status().resource_claim_statuses().find_if(is_named).is_set();
+    if (generated && api::controller_of(**claim).uid() != pod->uid()) {
+      co_return invalid(
+          fmt::format("ResourceClaim {} was not created for pod {}", name, pod->name()));
+    }
+    // A claim is reserved for a pod that names its node, wherever its devices are.
+    auto matching = check_node_selector(&client_, options_.node_name,
+                                        (*claim)->status().allocation().node_selector());
+    const Result<void> matched = co_await std::move(matching);
+    if (!matched)
+      co_return annotate(matched.error(), "failed to use ResourceClaim " + name + " on this node");
   }
-  // A claim is reserved for a pod that names its node, wherever its devices are.
-  auto matching = check_node_selector(&client_, options_.node_name,
-                                      (*claim)->status().allocation().node_selector());
-  const Result<void> matched = co_await std::move(matching);
-  if (!matched)
-    co_return annotate(matched.error(), "failed to use ResourceClaim " + name + " on this node");
   for (const std::string& driver : drivers_of(**claim)) {
     // Require the driver even for prepared claims, because its absence indicates a node problem.
     const auto endpoint = endpoint_of(driver);

@@ -3,6 +3,7 @@
 #include <boost/asio/ip/tcp.hpp>
 
 #include "skiff/api/version.hpp"
+#include "skiff/base/c_string.hpp"
 #include "skiff/base/text.hpp"
 #include "skiff/grpc/grpc.hpp"
 #include "skiff/grpc/message.hpp"
@@ -19,7 +20,8 @@ std::string lower_first(std::string text) {
 
 Task<Result<void>> connect(Socket* socket, std::string host, std::uint16_t port) {
   boost::system::error_code ec;
-  const auto address = asio::ip::make_address(host, ec);
+  SKIFF_CO_TRY(const CString ip, CString::from(host, "the host"));
+  const auto address = asio::ip::make_address(ip.c_str(), ec);
   if (ec) co_return unavailable("invalid IP address: " + host);
   const asio::ip::tcp::endpoint target(address, port);
   co_await socket->async_connect(target, asio::redirect_error(asio::use_awaitable, ec));

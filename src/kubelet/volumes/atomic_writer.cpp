@@ -228,6 +228,7 @@ Result<void> prepare_nested_mounts(const std::set<std::string>& volumes,
 
 Result<void> write_atomically(const std::string& directory, const VolumeFiles& files,
                               std::int64_t fs_group, std::optional<runtime::StateUsage> usage) {
+  for (const auto& file : files) SKIFF_CHECK(CString::from(file.first, "the path of an item"));
   const fs::path root(directory);
   const fs::path data = root / "..data";
   std::error_code ec;

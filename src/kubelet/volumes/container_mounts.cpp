@@ -1,9 +1,10 @@
 // Translates a container's volumeMounts and volumeDevices for the runtime.
-#include <filesystem>
-
 #include <fcntl.h>
 #include <linux/openat2.h>
 #include <unistd.h>
+
+#include <filesystem>
+
 #include "common/pod.hpp"
 #include "common/recursive_read_only.hpp"
 #include "skiff/base/unique_fd.hpp"

@@ -4,9 +4,10 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <filesystem>
 #include <set>
 
-#include <filesystem>
+#include "common/provisioned_volume.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/wellknown/forwarded_ports.hpp"
@@ -83,11 +84,6 @@ DirectoryState restore_directory(const std::string& storage, corev1::PersistentV
 }
 
 }  // namespace
-
-bool is_provisioned(corev1::PersistentVolume volume) {
-  return volume.annotations()["pv.kubernetes.io/provisioned-by"] ==
-         wellknown::local_path::kProvisioner;
-}
 
 Result<CString> host_volume_path(const Options& options, corev1::PersistentVolume volume) {
   using wellknown::local_path::kNode;

@@ -14,8 +14,6 @@
 
 namespace skiff::kubelet {
 
-// Whether the built-in local-path provisioner has made the volume.
-bool is_provisioned(corev1::PersistentVolume volume);
 // The path of a `local` or `hostPath` volume on this node. The spec of a provisioned volume repeats
 // what some node has reported, so its path is derived from its name instead, and another node's
 // volume is refused. Pure.

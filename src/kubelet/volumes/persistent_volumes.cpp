@@ -1,11 +1,13 @@
 // Resolves a pod's PersistentVolumeClaim (PVC) to the volume's path on this node.
 #include <sys/mount.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <filesystem>
 #include <fstream>
 
 #include "common/node_selector.hpp"
+#include "common/provisioned_volume.hpp"
 #include "skiff/api/editors/core.hpp"
 #include "skiff/api/helpers/claims.hpp"
 #include "skiff/base/fan_out.hpp"
@@ -142,13 +144,25 @@ Task<Result<void>> VolumeManager::admit_claim(PodPtr pod, corev1::Volume source,
                                               Ptr<corev1::PersistentVolumeClaim> claim,
                                               VolumePtr volume) {
   const api::NamespacedName key = claim->key();
-  if (source.has_ephemeral() && api::controller_of(*claim).uid() != pod->uid()) {
-    co_return invalid("the pod does not own its ephemeral PVC " + key.to_string());
+  if (!is_file_name(volume->uid())) co_return invalid("the volume's UID is not a file name");
+  // A pod keeps its volume across restarts and reboots, even if labels or owners have changed. The
+  // record names the volume, because the claim can be replaced by one that is bound to another.
+  const std::string record = pod_directory(pod->uid()) + "/admitted-volumes/" + volume->uid();
+  auto find = [record]() -> Result<bool> { return ::access(record.c_str(), F_OK) == 0; };
+  auto finding = isolated(pod->uid() + " find " + record, std::move(find));
+  SKIFF_CO_TRY(const bool admitted, co_await std::move(finding));
+  if (!admitted) {
+    if (source.has_ephemeral() && api::controller_of(*claim).uid() != pod->uid()) {
+      co_return invalid("the pod does not own its ephemeral PVC " + key.to_string());
+    }
+    auto matching = check_node_selector(&client_, options_.node_name,
+                                        volume->spec().node_affinity().required());
+    const Result<void> matched = co_await std::move(matching);
+    if (!matched) co_return annotate(matched.error(), "NodeAffinity check failed");
+    auto save = [record] { return make_directory(record, 0700, -1); };
+    auto saving = isolated(pod->uid() + " save " + record, std::move(save));
+    SKIFF_CO_CHECK(co_await std::move(saving));
   }
-  auto matching =
-      check_node_selector(&client_, options_.node_name, volume->spec().node_affinity().required());
-  const Result<void> matched = co_await std::move(matching);
-  if (!matched) co_return annotate(matched.error(), "NodeAffinity check failed");
   constexpr auto kOnePod = corev1::PersistentVolumeAccessMode::kReadWriteOncePod;
   const bool exclusive = claim->spec().access_modes().contains(kOnePod) ||
                          volume->spec().access_modes().contains(kOnePod);

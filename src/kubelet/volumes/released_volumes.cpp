@@ -6,6 +6,7 @@
 #include <cstdio>
 #include <filesystem>
 
+#include "common/node_policy.hpp"
 #include "skiff/base/log.hpp"
 #include "skiff/linux/file_tree.hpp"
 #include "skiff/wellknown/local_path.hpp"
@@ -27,7 +28,7 @@ std::string released_name(corev1::PersistentVolume volume, const std::string& na
 // Returns false if there is no such data.
 Result<bool> move_back(const std::string& storage, const std::string& name,
                        const std::string& path) {
-  if (name.find('/') != std::string::npos) return false;
+  if (!is_file_name(name)) return false;
   const std::string retained = released_dir(storage) + name;
   if (::rename(retained.c_str(), path.c_str()) == 0) {
     log::info("kubelet", "restored the retained data of a volume", {{"from", name}, {"to", path}});
@@ -53,7 +54,7 @@ Result<void> release_volume(const std::string& storage, corev1::PersistentVolume
   const std::string name = released_name(volume, volume.name());
   const std::string retained = released_dir(storage) + name;
   std::error_code ec;
-  if (!retain || name.find('/') != std::string::npos) return sys::remove_tree(path);
+  if (!retain || !is_file_name(name)) return sys::remove_tree(path);
   if (!fs::exists(path, ec)) {
     // It is released already, its data is lost, or no pod has used it.
     if (fs::exists(retained, ec)) return {};

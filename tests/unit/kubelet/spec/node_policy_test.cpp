@@ -69,7 +69,12 @@ TEST_CASE("node policy: persistent volumes") {
         .has_value();
   };
   CHECK(accepts("a", "local: {path: /storage/a}"));
-  CHECK(accepts("a", "csi: {driver: d}"));
+  const std::string own = "a, annotations: {pv.kubernetes.io/provisioned-by: skiff.io/local-path}";
+  CHECK(accepts(own, "local: {path: /moved/a}"));
+  CHECK(accepts(own, "hostPath: {path: /storage/a}"));  // imported from k3s
+  CHECK_FALSE(accepts(own, "nfs: {server: s}"));
+  CHECK(accepts("a", "csi: {driver: d}, mountOptions: [noatime]"));
+  CHECK_FALSE(accepts("a", "local: {path: /storage/a}, mountOptions: [move]"));
   CHECK_FALSE(accepts("a", "local: {path: /storage/a/link}"));
   CHECK_FALSE(accepts("../pki", "local: {path: /storage/../pki}"));
   CHECK_FALSE(accepts("a", "hostPath: {path: /storage/a}"));

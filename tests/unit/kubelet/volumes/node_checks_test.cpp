@@ -7,6 +7,7 @@
 #include "pod/container_files.hpp"
 #include "skiff/base/unique_fd.hpp"
 #include "unit/kubelet/pod/worker_fixture.hpp"
+#include "volumes/released_volumes.hpp"
 
 namespace skiff::kubelet::node_checks_test {
 namespace {
@@ -46,13 +47,13 @@ struct CheckingNode : Node {
     REQUIRE(runtime.running() == 1);
     return runtime.newest("a")->config;
   }
-  bool refuses(const std::string& cause) {
+  bool refuses(const std::string& cause) { return reports(cause) && runtime.containers.empty(); }
+  bool reports(const std::string& cause) {
     start();
     loop.run(20s);
-    return runtime.containers.empty() &&
-           std::ranges::any_of(api.all(resources::kEvents), [&](const ObjectPtr& event) {
-             return (*event)["message"].as_string().find(cause) != std::string::npos;
-           });
+    return std::ranges::any_of(api.all(resources::kEvents), [&](const ObjectPtr& event) {
+      return (*event)["message"].as_string().find(cause) != std::string::npos;
+    });
   }
   template <class T>
   T await(Task<T> task) {
@@ -90,6 +91,13 @@ TEST_CASE("node checks: a volume's node affinity, until it is mounted") {
   REQUIRE(own.api.remove_now(resources::kNodes.at("", "n1")).has_value());
   own.exit("a", 1);
   CHECK(own.events_of("FailedMount") == 0);
+
+  own.volumes.forget("u1");  // as after a restart or a reboot
+  CHECK(own.await(own.volumes.set_up(own.worker->pod(), {})).has_value());
+  REQUIRE(own.api.remove_now(resources::kPersistentVolumes.at("", "pv")).has_value());
+  REQUIRE(own.api.remove_now(resources::kPersistentVolumeClaims.at("default", "c")).has_value());
+  own.bind("nodeAffinity: {required: " + in_zone("b") + "}, ");
+  CHECK(own.await(own.volumes.set_up(own.worker->pod(), {})).has_error());
 }
 
 TEST_CASE("node checks: only its own local-path volumes, at a path that it derives") {
@@ -195,7 +203,11 @@ TEST_CASE("node checks: the owner and the node of a ResourceClaim") {
     Value user = pod("{resourceClaims: [{name: r, resourceClaimTemplateName: t}]}");
     user.set("status", yaml("{resourceClaimStatuses: [{name: r, resourceClaimName: c}]}"));
     DraManager claims(node.loop.env, node.api, node.options);
-    return node.await(claims.prepare(PodPtr(api::Object::make(user)))).has_value();
+    const PodPtr consumer(api::Object::make(user));
+    if (!node.await(claims.prepare(consumer))) return false;
+    REQUIRE(node.api.remove_now(resources::kNodes.at("", "n1")).has_value());
+    CHECK(node.await(claims.prepare(consumer)).has_value());
+    return true;
   };
   CHECK(prepares("u1", "a"));
   CHECK_FALSE(prepares("u2", "a"));
@@ -215,6 +227,13 @@ TEST_CASE("node checks: a NUL does not end a path") {
     INFO(source << use);
     CHECK(CheckingNode(source, use).refuses("NUL"));
   }
+  const std::string probe = R"(readinessProbe: {tcpSocket: {host: "127.0.0.1\0", port: 1}})";
+  CHECK(CheckingNode("emptyDir: {}", probe).reports("NUL"));
+  const CheckingNode node(kClaim);
+  fs::create_directories(node.options.storage_dir + "/.released/a_old");
+  const Value volume = yaml(R"({spec: {claimRef: {namespace: a}}, metadata: {name: new, annotations:
+      {skiff.io/directory: unused, skiff.io/restore-from-volume: "old\0"}}})");
+  CHECK(restore_volume(node.options.storage_dir, corev1::PersistentVolume(volume)).has_error());
 }
 
 TEST_CASE("node checks: a pod's special files and leases") {
