@@ -34,6 +34,7 @@ using client::resources::kSecrets;
 constexpr std::size_t kMaxEnvFile = 1 << 20;
 // For all volumes of a pod that come from the API. Most are in memory, outside the pod's cgroup.
 constexpr std::size_t kMaxProjectedBytes = 64U << 20U;
+constexpr std::size_t kSmallVolumeBytes = 256U << 10U;
 constexpr std::size_t kFileOverhead = 1024;
 
 // Unmounts the volumes in a pod's directory, and removes it unless a mount remains.
@@ -124,11 +125,15 @@ struct VolumeManager::Content {
       return invalid(
           "the pod's configMap, secret, downwardAPI and projected volumes exceed 64 MiB");
     }
+    if (!namespace_turn && !small.spend(file.content.size() + kFileOverhead))
+      return unavailable("a large volume must wait for its turn");
     files[path] = std::move(file);
     return {};
   }
   Budget* bytes;
   int default_mode;
+  Budget small{kSmallVolumeBytes};
+  Lock pod_lock, namespace_turn;
   VolumeFiles files;
   std::map<std::string, std::string> fields;  // by fieldPath; formatting all labels takes long
 };
@@ -272,8 +277,26 @@ Task<Result<void>> VolumeManager::set_up_one(PodPtr pod, corev1::Volume volume,
 Task<Result<void>> VolumeManager::set_up_from_api(PodPtr pod, corev1::Volume volume,
                                                   const EnvironmentSources* sources,
                                                   Budget* budget) {
-  const VolumeType type = volume_type(volume);
+  const Budget before = *budget;
+  {
+    Content attempt(budget, default_mode_of(volume));
+    const Result<void> done = co_await collect_and_write(pod, volume, sources, &attempt);
+    if (!attempt.small.exceeded()) co_return done;
+  }
+  // The content is held outside the pod's cgroup, so a namespace has one large volume in progress.
+  // The pod's lock comes first, because a hung mount can hold it.
+  *budget = before;
   Content content(budget, default_mode_of(volume));
+  content.pod_lock = co_await pod_locks_.lock(pod->uid());
+  content.namespace_turn = co_await large_volume_turns_.lock(pod->ns());
+  co_return co_await collect_and_write(pod, volume, sources, &content);
+}
+
+Task<Result<void>> VolumeManager::collect_and_write(PodPtr pod, corev1::Volume volume,
+                                                    const EnvironmentSources* sources,
+                                                    Content* out) {
+  const VolumeType type = volume_type(volume);
+  Content& content = *out;
   if (type == VolumeType::projected) {
     const auto projections = volume.projected().sources();
     // Goes on after a failure, so that all of the volume's certificates are requested at once.
@@ -296,8 +319,7 @@ Task<Result<void>> VolumeManager::set_up_from_api(PodPtr pod, corev1::Volume vol
             : ObjectSource(config_map, volume.config_map().name(), volume.config_map());
     SKIFF_CO_CHECK(co_await add_object(pod, source, &content));
   }
-  Task<Lock> locking = lock(pod->uid());
-  const Lock lock = co_await std::move(locking);
+  if (!content.pod_lock) content.pod_lock = co_await pod_locks_.lock(pod->uid());
   const std::uint64_t bytes = tmpfs_bytes(content.files);
   std::optional<runtime::StateUsage> usage;
   if (is_in_memory(type)) usage = state_usage(*pod, volume.name());

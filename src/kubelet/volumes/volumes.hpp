@@ -159,6 +159,8 @@ class VolumeManager {
   runtime::StateUsage state_usage(corev1::Pod pod, const std::string& volume) const;
   Task<Result<void>> set_up_from_api(PodPtr pod, corev1::Volume volume,
                                      const EnvironmentSources* sources, Budget* budget);
+  Task<Result<void>> collect_and_write(PodPtr pod, corev1::Volume volume,
+                                       const EnvironmentSources* sources, Content* out);
   Task<Result<void>> add_projection(PodPtr pod, corev1::Volume volume,
                                     corev1::VolumeProjection source,
                                     const EnvironmentSources* sources, Content* content);
@@ -173,6 +175,7 @@ class VolumeManager {
 
   Env env_;
   client::Client& client_;
+  KeyedMutex large_volume_turns_{env_.executor};  // by namespace
   PodCertificates certificates_{env_, client_};
   ObjectCache& objects_;
   std::string root_;

@@ -115,6 +115,31 @@ def large_environments():
     expect(200, "DELETE", CORE + "pods/environments")
 
 
+def large_volumes():
+    """Each pod is within its own limit, but together they exceed the server's memory."""
+
+    def pod(name, megabytes, sources):
+        files = {"configMap": {"name": "shared", "items": [{"key": "k", "path": f"p{i}"} for i in range(megabytes)]}}
+        container = {**CONTAINER, "volumeMounts": [{"name": "v", "mountPath": "/v"}]}
+        volume = {"name": "v", "projected": {"sources": [files, *sources]}}
+        create(CORE + "pods", name, spec={"containers": [container], "volumes": [volume]})
+
+    names = [f"volume-{i}" for i in range(16)]
+    optional = [{"secret": {"name": f"s{i}", "optional": True}} for i in range(50)]
+    for name in names:
+        pod(name, 60, [*optional, {"secret": {"name": name}}])
+    for name in names:
+        wait_for_text(CORE + f"events?fieldSelector=involvedObject.name={name}", "FailedMount")
+    create(CORE + "configmaps", "shared", data={"k": "x" * 1_000_000})
+    for name in names:
+        wait_for_text(CORE + "events", f'secret "{name}" not found')
+        expect(200, "DELETE", CORE + f"pods/{name}")
+    pod("complete", 2, [])
+    wait_for_text(CORE + "pods/complete", "Running")
+    expect(200, "DELETE", CORE + "pods/complete")
+    wait_for("the deletions", lambda: "'shared'" not in str(expect(200, "GET", CORE + "pods")))
+
+
 def stateful_sets():
     create(CORE + "resourcequotas", "pods", spec={"hard": {"pods": "5"}})
     wait_for_text(CORE + "resourcequotas/pods", "'used'")
@@ -144,6 +169,7 @@ STEPS = [
     role_cross_product,
     pods,
     large_environments,
+    large_volumes,
     stateful_sets,
     restart,
 ]
