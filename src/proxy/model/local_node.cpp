@@ -11,9 +11,12 @@ bool has_ip(const std::vector<IpAddress>& list, const IpAddress& address) {
   return std::ranges::find(list, address) != list.end();
 }
 
+bool is_node_ip(const LocalNode& node, const IpAddress& a) {
+  return has_ip(node.internal_ips, a) || has_ip(node.external_ips, a);
+}
+
 bool is_own(const LocalNode& node, const IpAddress& a) {
-  return a.loopback() || node.host_ips.contains(a) || has_ip(node.internal_ips, a) ||
-         has_ip(node.external_ips, a);
+  return a.loopback() || node.host_ips.contains(a) || is_node_ip(node, a);
 }
 
 // A daemon that is an endpoint of the Service, such as a pod with hostNetwork, is not a conflict.
@@ -88,8 +91,13 @@ bool LocalNode::adapt(ServicePort& port, const SlicePorts& slices) const {
            (cluster_cidr.contains(a) && !is_own(*this, a)) || component_ports.contains(number) ||
            may_be_apiserver(*this, {a, port.port});
   };
+  // Any other address was assigned to this Service, even if its controller, as kube-vip does, has
+  // added it to an interface.
+  const auto taken_on_node_ip = [&](const IpAddress& a) {
+    return is_node_ip(*this, a) && taken_on_node(a);
+  };
   const bool complete = std::erase_if(port.external_ips, taken) +
-                            std::erase_if(port.load_balancer_ips, taken_on_node) ==
+                            std::erase_if(port.load_balancer_ips, taken_on_node_ip) ==
                         0;
   if (reserved_ports.contains({port.protocol, port.node_port})) port.node_port = 0;
   if (!node_port_ips) return complete;

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """skiff's own ports, Ingresses, Gateways, Services and host ports: whoever has a port of the node keeps it, and the next one waits."""
 import http.client
+import json
 import socket
 import sys
 
@@ -116,7 +117,17 @@ def a_daemon_of_the_host_keeps_its_port():
         wait_for("the address", lambda: addresses("service", "ssh"))
         wait_for_rules(84)
         check(node.external.get(NODE, 22) != "web", "a load balancer has taken the port")
-    node.kubectl("delete", "service", "marker")
+        virtual = "198.51.100.10"
+        node.host.sh(f"ip address add {virtual}/32 dev uplink")
+        node.apply(
+            service(
+                "git", "web", [{"port": 22, "nodePort": 30022}], type="LoadBalancer", loadBalancerClass="a.test/vip"
+            )
+        )
+        status = json.dumps({"status": {"loadBalancer": {"ingress": [{"ip": virtual}]}}})
+        node.kubectl("patch", "service", "git", "--subresource=status", "-p", status)
+        wait_for("a load balancer with its own address", lambda: node.external.get(virtual, 22) == "web")
+    node.kubectl("delete", "service", "marker", "git")
     wait_for("the port that has become free", lambda: node.external.get(NODE, 22) == "web")
     node.kubectl("delete", "service", "ssh")
 
