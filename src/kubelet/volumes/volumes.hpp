@@ -170,6 +170,8 @@ class VolumeManager {
   runtime::StateUsage state_usage(corev1::Pod pod, const std::string& volume) const;
   Task<Result<void>> set_up_from_api(PodPtr pod, corev1::Volume volume,
                                      const EnvironmentSources* sources, Budget* budget);
+  Task<Result<void>> collect_and_write(PodPtr pod, corev1::Volume volume,
+                                       const EnvironmentSources* sources, Content* out);
   Task<Result<void>> add_projection(PodPtr pod, corev1::Volume volume,
                                     corev1::VolumeProjection source,
                                     const EnvironmentSources* sources, Content* content);
@@ -184,6 +186,7 @@ class VolumeManager {
 
   Env env_;
   client::Client& client_;
+  KeyedMutex large_volume_turns_{env_.executor};  // by namespace
   PodCertificates certificates_{env_, client_};
   ObjectCache& objects_;
   const Options& options_;
