@@ -19,10 +19,22 @@ namespace fs = std::filesystem;
 constexpr mode_t kPrivate = 0600;
 constexpr mode_t kPublic = 0644;
 
+// Writers of one file take turns, such as two pulls of an image under different tags. The wait is
+// bounded, because the other writer may be a suspended process.
+Result<void> open_when_free(AtomicFile& file, mode_t mode) {
+  constexpr int kMaxAttempts = 2000;
+  constexpr useconds_t kRetryDelay = 5000;
+  for (int attempt = 1;; ++attempt) {
+    Result<void> opened = file.open(mode);
+    if (opened || opened.error().code != Code::conflict || attempt == kMaxAttempts) return opened;
+    ::usleep(kRetryDelay);
+  }
+}
+
 Result<void> write_file(const std::string& path, std::string_view bytes, mode_t mode) {
   SKIFF_CHECK(make_private_directory(fs::path(path).parent_path()));
   AtomicFile file(path, ".new");
-  SKIFF_CHECK(file.open(mode));
+  SKIFF_CHECK(open_when_free(file, mode));
   SKIFF_CHECK(file.write(bytes));
   SKIFF_CHECK(file.sync());
   return file.commit();

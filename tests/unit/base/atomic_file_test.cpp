@@ -5,6 +5,7 @@
 #include <catch2/catch_test_macros.hpp>
 #include <cstdlib>
 #include <filesystem>
+#include <thread>
 
 #include "skiff/base/files.hpp"
 
@@ -78,6 +79,21 @@ TEST_CASE_METHOD(ExistingFile, "AtomicFile replaces a stale temporary file but n
   CHECK_FALSE(files::AtomicFile(path).open().has_value());
   REQUIRE(first.commit().has_value());
   CHECK(*files::read(path) == "first");
+}
+
+TEST_CASE_METHOD(ExistingFile, "concurrent writes of a whole file all succeed") {
+  const auto write_repeatedly = [&] {
+    for (int i = 0; i < 10; ++i) {
+      if (!files::write_private(path, "new")) return false;
+    }
+    return true;
+  };
+  bool other_succeeded = false;
+  std::thread other([&] { other_succeeded = write_repeatedly(); });
+  CHECK(write_repeatedly());
+  other.join();
+  CHECK(other_succeeded);
+  CHECK(*files::read(path) == "new");
 }
 
 }  // namespace atomic_file_test
