@@ -218,14 +218,17 @@ def another_namespace_gets_no_host():
     check(request("private", "/login").body["address"] != SECOND, "over HTTP")
     check(certificate("private") == original, "the Gateway's certificate was replaced")
     cluster.kubectl("-n", "a", "create", "ingress", "dormant", "--class=other", "--rule=later/login=echo:80")
-    cluster.apply(ingress("later"))
+    cluster.apply(ingress("later", path="/login"), ingress("shared"))
+    intruder("guest", "shared")
+    check(request("shared", "/login").body["address"] == SECOND, "a path is added to the host of an Ingress")
     intruder("dormant", "later")
-    intruder("snippet", "later", {"server-snippet": "deny all;"})
     intruder("old", "later")
+    check(request("later", "/login").body["address"] == FIRST, "an older Ingress has taken a path")
+    intruder("snippet", "later", {"server-snippet": "deny all;"})
     intruder("routed", "paths")
     for host in "later", "paths":
         check(request(host, "/login").body["address"] == FIRST, f"{host} is taken or refused")
-    for name in "old", "new", "dormant", "snippet", "routed":
+    for name in "new", "routed":
         wait_for_event("a", name, "HostConflict")
 
 
@@ -312,6 +315,18 @@ def invalid_objects_are_refused():
     cluster.apply(api("ReferenceGrant", "v1", **{"from": [source], "to": [{"group": "", "kind": "Secret"}]}))
 
 
+def ingresses_are_served_without_a_gateway_kind():
+    crd = cluster.json("get", "crd", "referencegrants.gateway.networking.k8s.io")
+    crd["metadata"]["annotations"]["api-approved.kubernetes.io"] = "https://example.com/pull/1"  # not updated
+    for version in crd["spec"]["versions"]:
+        version["served"] = False
+    cluster.kubectl("replace", "-f", "-", stdin=json.dumps(crd))
+    cluster.stop()
+    cluster.start()
+    wait_for("the Ingress", lambda: request("public").status == 200)
+    check(request("private", "/login").status == 404, "an Ingress serves the host of a Gateway")
+
+
 steps = [
     start,
     a_second_gateway_gets_its_own_address,
@@ -324,5 +339,6 @@ steps = [
     backends_are_verified,
     a_closing_port_does_not_delay_configuration,
     invalid_objects_are_refused,
+    ingresses_are_served_without_a_gateway_kind,
 ]
 sys.exit(run_steps("gateway_api", steps, cluster))

@@ -32,8 +32,6 @@ bool affects_gateways(const Ptr<T>& before, const Ptr<T>& now) {
     if (port_records(before->status()) != port_records(now->status())) return true;
   }
   return before->uid() != now->uid() || before->spec() != now->spec() ||
-         before->annotations()[kSharedHostsAnnotation] !=
-             now->annotations()[kSharedHostsAnnotation] ||
          before->labels() != now->labels() || before->deleting() != now->deleting();
 }
 

@@ -25,16 +25,16 @@ void add_in_order(const HostClaim& claim, std::size_t index, ClaimOrder& order) 
 
 // A route also needs the listener of its Gateway.
 bool is_granted(const HostOwners& owners, const std::string& host, const Claimant& claimant) {
-  return owners.permits(host, claimant) &&
-         (claimant.gateway_ns.empty() || owners.permits(host, {claimant.gateway_ns, ""}));
+  return owners.admits(host, claimant) &&
+         (claimant.gateway_ns.empty() ||
+          owners.permits(host, {claimant.gateway_ns, claimant.gateway_ns}));
 }
 
 }  // namespace
 
 bool HostOwner::permits(std::string_view ns, std::string_view gateway_ns) const {
   const std::string& gateway = holder.gateway_ns;
-  return shared || ns == holder.ns ||
-         (!gateway.empty() && (ns == gateway || gateway_ns == gateway));
+  return ns == holder.ns || (!gateway.empty() && (ns == gateway || !gateway_ns.empty()));
 }
 
 const HostOwner* HostOwners::find(std::string_view host) const {
@@ -53,23 +53,25 @@ bool HostOwners::permits(std::string_view host, const Claimant& claimant) const 
   return owner == nullptr || owner->permits(claimant.ns, claimant.gateway_ns);
 }
 
-bool HostOwners::claim(const std::string& host, const Claimant& claimant, bool shared) {
-  if (host.empty()) return true;
-  const HostOwner* earlier = find(host);
-  if (earlier != nullptr && !earlier->permits(claimant.ns, claimant.gateway_ns)) return false;
-  // Each name below a shared wildcard gets an owner of its own.
-  const Claimant& holder = earlier == nullptr || earlier->shared ? claimant : earlier->holder;
-  HostOwner& owner = hosts.try_emplace(host, HostOwner{holder}).first->second;
-  owner.multi_label |= !claimant.gateway_ns.empty();
-  if (claimant.ns != owner.holder.ns) return true;
-  owner.shared |= shared;
-  if (owner.holder.gateway_ns.empty()) owner.holder.gateway_ns = claimant.gateway_ns;
-  return true;
+bool HostOwners::admits(std::string_view host, const Claimant& claimant) const {
+  const HostOwner* owner = find(host);
+  return owner == nullptr || owner->permits(claimant.ns, claimant.gateway_ns) ||
+         (claimant.gateway_ns.empty() && owner->guests.contains(claimant.ns));
 }
 
-void HostOwners::refuse(const std::string& host) {
-  const HostOwner* owner = find(host);
-  hosts.try_emplace(host, owner != nullptr ? *owner : HostOwner()).first->second.refused = true;
+bool HostOwners::claim(const std::string& host, const Claimant& claimant) {
+  if (host.empty()) return true;
+  const HostOwner first{claimant};
+  const HostOwner* earlier = find(host);
+  if (earlier == nullptr) earlier = &first;
+  const bool is_owner = earlier->permits(claimant.ns, claimant.gateway_ns);
+  const bool has_gateway = !claimant.gateway_ns.empty() || !earlier->holder.gateway_ns.empty();
+  if (has_gateway && !admits(host, claimant)) return false;
+  HostOwner& owner = hosts.try_emplace(host, *earlier).first->second;
+  if (!is_owner) owner.guests.emplace(claimant.ns, owner.guests.size());
+  owner.multi_label |= !claimant.gateway_ns.empty();
+  if (owner.holder.gateway_ns.empty()) owner.holder.gateway_ns = claimant.gateway_ns;
+  return is_owner;
 }
 
 std::set<std::string> claimed_hosts(networkingv1::Ingress ingress) {
@@ -88,6 +90,10 @@ std::set<std::string> claimed_hosts(networkingv1::Ingress ingress) {
     }
   }
   return out;
+}
+
+std::string wildcard_of(const std::string& host) {
+  return "*" + host.substr(std::min(host.find('.'), host.size()));
 }
 
 std::optional<std::string> www_alias(const std::string& host) {
@@ -115,12 +121,10 @@ Task<HostAssignment> assign_hosts(std::vector<HostClaim> claims, WebPorts ports)
   out.owners.ports = ports;
   for (const auto& entry : order) {
     const HostClaim& claim = claims[std::get<2>(entry.first)];
-    const api::metav1::PartialObjectMetadata object(claim.object->root());
-    const bool shared = object.annotations()[kSharedHostsAnnotation] == "true";
-    for (const std::string& host : entry.second) out.owners.claim(host, claim.claimant, shared);
+    for (const std::string& host : entry.second) out.owners.claim(host, claim.claimant);
     if (work.add(entry.second.size())) co_await yield();
   }
-  // Only now, because a later object of the owner may share the host.
+  // Only now, because a later object of the owner may put the host on a Gateway.
   for (const HostClaim& claim : claims) {
     for (const std::string& host : claim.hosts) {
       if (is_granted(out.owners, host, claim.claimant)) continue;
@@ -136,16 +140,26 @@ void assign_certificates(const HostOwners& owners, const std::vector<Certificate
   std::map<std::string, const CertificateOffer*> by_name;
   std::map<std::pair<std::string, std::string>, const CertificateOffer*> by_namespace;
   for (const CertificateOffer& offer : offers) {
-    std::erase_if(*offer.names, [&](const std::string& name) {
+    for (const std::string& name : *offer.names) {
       by_namespace.emplace(std::pair(offer.claimant.ns, name), &offer);
-      return !owners.permits(name, offer.claimant);
+    }
+  }
+  for (const CertificateOffer& offer : offers) {
+    std::erase_if(*offer.names, [&](const std::string& name) {
+      const HostOwner* owner = owners.find(name);
+      if (owner == nullptr || owners.permits(name, offer.claimant)) return false;
+      // Another namespace's Ingress may supply the certificate of a host that has none.
+      const Claimant& holder = owner->holder;
+      const std::string wildcard = wildcard_of(name);
+      return !holder.gateway_ns.empty() || !offer.claimant.gateway_ns.empty() ||
+             by_namespace.contains({holder.ns, name}) ||
+             by_namespace.contains({holder.ns, wildcard}) || by_name.contains(wildcard);
     });
     for (const std::string& name : *offer.names) by_name.emplace(name, &offer);
   }
   for (const auto& [host, owner] : owners.hosts) {
-    const std::size_t dot = host.find('.');
-    if (dot == std::string::npos || by_name.contains(host)) continue;
-    const std::string wildcard = "*" + host.substr(dot);
+    if (by_name.contains(host)) continue;
+    const std::string wildcard = wildcard_of(host);
     const auto used = by_name.find(wildcard);
     if (used != by_name.end() && owners.permits(host, used->second->claimant)) continue;
     auto own = by_namespace.find({owner.holder.ns, wildcard});

@@ -10,8 +10,6 @@
 
 namespace skiff::ingress {
 
-// "true" opens the hosts that the object's namespace owns through it to all namespaces.
-inline constexpr const char* kSharedHostsAnnotation = "skiff.io/shared-hosts";
 // "HOST=TIME,..." for the hosts that an object has named later than its creationTimestamp. Only
 // admission writes it (server/host_claims.hpp).
 inline constexpr const char* kHostsAddedAnnotation = "skiff.io/hosts-added";
@@ -19,11 +17,14 @@ inline constexpr const char* kHostsAddedAnnotation = "skiff.io/hosts-added";
 struct HostOwner {
   Claimant holder;
   bool multi_label = false;  // as in Route
-  bool shared = false;
-  bool refused = false;  // every request gets 403, because a restriction cannot be enforced
+  bool closed = false;       // to the Ingresses of other namespaces: it has client certificates
+  // The other namespaces whose Ingresses add paths, numbered in the order of their claims.
+  std::map<std::string, std::size_t, std::less<>> guests = {};
+  std::set<std::string> refused = {};  // namespaces with a restriction that cannot be enforced
   bool operator==(const HostOwner&) const = default;
 
-  // Once a host is on a Gateway, the Gateway decides which namespaces may attach routes.
+  // Whether these have the owner's rights. Once a host is on a Gateway, all routes that listeners
+  // admit do; gateway_ports.hpp keeps Gateways apart.
   bool permits(std::string_view ns, std::string_view gateway_ns = "") const;
 };
 
@@ -32,9 +33,10 @@ struct HostOwners {
   // The entry of `host`, or of the most specific wildcard that covers it; null if there is none.
   const HostOwner* find(std::string_view host) const;
   bool permits(std::string_view host, const Claimant& claimant) const;
-  // Returns false, and changes nothing, if the host belongs to another namespace.
-  bool claim(const std::string& host, const Claimant& claimant, bool shared = false);
-  void refuse(const std::string& host);
+  // The same, but also true for a guest.
+  bool admits(std::string_view host, const Claimant& claimant) const;
+  // Returns false if the host belongs to another namespace. An Ingress may then become a guest.
+  bool claim(const std::string& host, const Claimant& claimant);
   bool operator==(const HostOwners&) const = default;
 
   WebPorts ports;  // where owners apply
@@ -51,6 +53,8 @@ struct HostClaim {
 };
 
 std::set<std::string> claimed_hosts(networkingv1::Ingress ingress);
+// "shop.example" to "*.example".
+std::string wildcard_of(const std::string& host);
 // The host that from-to-www-redirect redirects to `host`.
 std::optional<std::string> www_alias(const std::string& host);
 // Parses kHostsAddedAnnotation.

@@ -83,6 +83,26 @@ bool is_acme_challenge(std::string_view path) {
   return path.starts_with("/.well-known/acme-challenge/");
 }
 
+// "/oauth2/start?rd=x" to "/oauth2"; "" if the path starts with no literal segment.
+std::string first_segment(std::string_view path) {
+  path = path.substr(0, path.find_first_of("/?$()", 1));
+  constexpr std::size_t kMaxBytes = 64;  // each route has a copy
+  return path.size() > 1 && path.size() <= kMaxBytes && path[0] == '/' ? std::string(path) : "";
+}
+
+// Where `auth` expects its service on `host` itself; "" if it does not.
+std::string sign_in_path_of(const nginx::ExternalAuth& auth, const std::string& host) {
+  if (auth.host.empty() || auth.host == host) return first_segment(auth.target);
+  std::string_view url = auth.sign_in;
+  if (const std::size_t start = url.find("://"); !url.starts_with('/') && start != url.npos) {
+    url.remove_prefix(start + 3);
+    const std::string_view name = url.substr(0, url.find_first_of(":/"));
+    if (name != host && name != "$host" && name != "$http_host") return "";
+    url.remove_prefix(std::min(url.find('/'), url.size()));
+  }
+  return first_segment(url);
+}
+
 // About the memory of an Ingress's routes and certificate references, in bytes.
 std::size_t expanded_size(const ParsedIngress& ingress) {
   const nginx::Annotations& nginx = ingress.nginx;
@@ -169,18 +189,34 @@ class IngressPlanner {
   IngressPlan finish() {
     for (Route& route : plan_.routes) {
       route.refused |= route.host.empty() && refused_without_host_.contains(route.ns());
+      const std::string_view path =
+          std::string_view(route.path).substr(route.pattern ? kPatternStart.size() : 0);
+      route.serves_sign_in = sign_in_paths_.contains({route.host, first_segment(path)});
     }
+    close_client_auth_hosts();
     return std::move(plan_);
   }
 
  private:
-  // As in ingress-nginx, some settings of one Ingress affect all paths of its hosts. Here, those
-  // that are not restrictions stay within the namespace.
+  // As in ingress-nginx, some settings of one Ingress affect all paths of its hosts. Here, they
+  // stay within the namespace.
   using HostKey = std::pair<std::string, std::string>;                // namespace, host
   using PathKey = std::tuple<std::string, std::string, std::string>;  // namespace, host, path
   struct CanaryBackend {
     std::string policy, pool;
   };
+
+  void close_client_auth_hosts() {
+    for (auto& [host, owner] : plan_.owners.hosts) {
+      owner.closed = client_auth_.contains({owner.holder.ns, host}) ||
+                     client_auth_.contains({owner.holder.ns, wildcard_of(host)});
+    }
+    for (const auto& [key, policy] : client_auth_) {
+      const HostOwner* owner = plan_.owners.find(key.second);
+      if (owner != nullptr && owner->closed && !owner->permits(key.first)) continue;
+      plan_.client_auth_hosts.emplace(key.second, policy);
+    }
+  }
 
   // Parsing compiles the patterns, so their cost is checked first.
   void admit_within_budget(const Ptr<networkingv1::Ingress>& ingress) {
@@ -220,7 +256,7 @@ class IngressPlanner {
     const Claimant claimant{ingress.ns(), ""};
     std::vector<networkingv1::IngressRule> out;
     for (const auto rule : ingress.spec().rules()) {
-      if (plan_.owners.permits(rule.host(), claimant)) out.push_back(rule);
+      if (plan_.owners.admits(rule.host(), claimant)) out.push_back(rule);
     }
     return out;
   }
@@ -230,7 +266,8 @@ class IngressPlanner {
       if (rule.host().empty()) {
         refused_without_host_.insert(ingress.ns());
       } else {
-        plan_.owners.refuse(rule.host());
+        plan_.owners.claim(rule.host(), {ingress.ns(), ""});
+        plan_.owners.hosts.at(rule.host()).refused.insert(ingress.ns());
       }
     }
   }
@@ -238,9 +275,13 @@ class IngressPlanner {
   void record_hosts(const ParsedIngress& ingress) {
     const std::string& ns = ingress.object->ns();
     for (const auto rule : ingress.rules) {
-      hosts_.insert(rule.host());
+      hosts_.emplace(ns, rule.host());
       if (ingress.unsupported.refuses()) continue;
-      if (ingress.nginx.client_auth) plan_.client_auth_hosts.emplace(rule.host(), ingress.name);
+      if (ingress.nginx.client_auth) client_auth_.emplace(HostKey(ns, rule.host()), ingress.name);
+      if (const auto& auth = ingress.nginx.external_auth) {
+        const std::string prefix = sign_in_path_of(*auth, rule.host());
+        if (!prefix.empty()) sign_in_paths_.emplace(rule.host(), prefix);
+      }
       for (const auto path : rule.http().paths()) {
         if (ingress.nginx.is_regex(path.path())) regex_hosts_.emplace(ns, rule.host());
       }
@@ -270,9 +311,7 @@ class IngressPlanner {
   }
 
   bool has_certificate(const std::string& ns, const std::string& host) const {
-    const std::size_t dot = host.find('.');
-    return tls_hosts_.contains({ns, host}) ||
-           (dot != std::string::npos && tls_hosts_.contains({ns, "*" + host.substr(dot)}));
+    return tls_hosts_.contains({ns, host}) || tls_hosts_.contains({ns, wildcard_of(host)});
   }
 
   Route bare_route(const ParsedIngress& ingress, const std::string& host) const {
@@ -299,8 +338,8 @@ class IngressPlanner {
     }
     if (nginx.client_auth) {
       route.client_auth_policy = ingress.name;
-    } else if (plan_.client_auth_hosts.contains(host) && !is_acme_challenge(path)) {
-      route.client_auth_policy = plan_.client_auth_hosts.at(host);
+    } else if (client_auth_.contains({ns, host}) && !is_acme_challenge(path)) {
+      route.client_auth_policy = client_auth_.at({ns, host});
     }
     route.restricted = nginx.restricts_access() || !route.client_auth_policy.empty();
     if (const auto canary = canaries_.find({ns, path.empty() ? "" : host, path});
@@ -331,6 +370,10 @@ class IngressPlanner {
           PoolSource{
               {ingress.object->ns(), host}, std::to_string(auth->port), PoolSource::Kind::host}
               .name();
+      if (!nginx.basic_auth && nginx.allowed_sources.empty() && nginx.denied_sources.empty() &&
+          route.client_auth_policy.empty()) {
+        route.sign_in_path = sign_in_path_of(*auth, route.host);
+      }
     }
     if (nginx.redirect) {
       route.redirect.emplace().status = nginx.redirect->status;
@@ -385,7 +428,9 @@ class IngressPlanner {
       root.redirect_template = "$scheme://$http_host" + ingress.nginx.app_root;
     }
     const std::optional<std::string> alias = www_alias(host);
-    if (!ingress.nginx.www_redirect || !alias || !hosts_.insert(*alias).second) return;
+    if (!ingress.nginx.www_redirect || !alias ||
+        !hosts_.emplace(ingress.object->ns(), *alias).second)
+      return;
     Route& other = plan_.routes.emplace_back(bare_route(ingress, *alias));
     other.redirect = Redirect{"", host, 0, std::nullopt, kPermanentRedirect};
   }
@@ -420,10 +465,11 @@ class IngressPlanner {
   WebPorts ports_;
   NamespaceBudget budget_;
   PatternBudget pattern_budget_;
-  std::vector<ParsedIngress> ingresses_;  // without the canaries
-  std::set<std::string> hosts_;
-  std::set<std::string, std::less<>> refused_without_host_;  // namespaces
-  std::set<HostKey> regex_hosts_, tls_hosts_;
+  std::vector<ParsedIngress> ingresses_;                         // without the canaries
+  std::map<HostKey, std::string> client_auth_;                   // the oldest policy
+  std::set<std::pair<std::string, std::string>> sign_in_paths_;  // host, prefix
+  std::set<std::string, std::less<>> refused_without_host_;      // namespaces
+  std::set<HostKey> hosts_, regex_hosts_, tls_hosts_;
   std::map<PathKey, CanaryBackend> canaries_;  // the oldest for each path
   IngressPlan plan_;
 };

@@ -51,11 +51,12 @@ struct IngressPlan {
   std::vector<Ptr<networkingv1::Ingress>> dropped;
   std::map<std::string, Ptr<networkingv1::Ingress>>
       policies;  // the Ingress of each policy that routes name
-  // Client certificates cover every Ingress of a host. This gives the name of their policy.
+  // The hosts that ask for client certificates, and the policy whose CAs they name.
   std::map<std::string, std::string> client_auth_hosts;
   HostOwners owners;  // with the hosts that are refused
 };
-// `ingresses` are those that skiff serves, oldest first. Rules for others' hosts are left out.
+// `ingresses` are those that skiff serves, oldest first. Rules for the hosts of others' Gateways
+// are left out.
 IngressPlan plan_ingresses(const std::vector<Ptr<networkingv1::Ingress>>& ingresses,
                            HostOwners owners);
 // The same, but lets other tasks run between Ingresses.

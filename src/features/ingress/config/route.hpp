@@ -110,6 +110,10 @@ struct Route {
   bool restricted = false;         // a policy decides who may use this route
   std::string client_auth_policy;  // the one that requires client certificates for the host
   std::string auth_pool;           // the server of the policy's auth-url
+  // The prefix of a sign-in service on this host, such as "/oauth2", which another namespace may
+  // serve although this route is restricted.
+  std::string sign_in_path;
+  bool serves_sign_in = false;  // so a newer namespace must not add paths below it
   std::string canary_policy, canary_pool;
   std::string redirect_template;  // nginx::Template; answers with `redirect->status`
   std::string rewrite_template;   // the same; may refer to the groups of a pattern

@@ -124,6 +124,8 @@ constexpr std::pair<const char*, std::string Credentials::*> kCredentialFields[]
 Value to_value(const Route& route) {
   Value out = Value::object({{"name", route.name},
                              {"created", route.created},
+                             {"signInPath", route.sign_in_path},
+                             {"servesSignIn", route.serves_sign_in},
                              {"ports", list_of(route.ports)},
                              {"host", route.host},
                              {"multiLabelWildcard", route.multi_label_wildcard},
@@ -171,6 +173,8 @@ Route route_from(const Value& value) {
   Route route;
   route.name = value["name"].as_string();
   route.created = value["created"].as_string();
+  route.sign_in_path = value["signInPath"].as_string();
+  route.serves_sign_in = value["servesSignIn"].as_bool();
   route.ports = ports_from(value["ports"]);
   route.host = value["host"].as_string();
   route.multi_label_wildcard = value["multiLabelWildcard"].as_bool();
@@ -228,18 +232,25 @@ GatewayListener listener_from(const Value& value) {
 }
 
 Value to_value(const HostOwner& owner) {
-  return Value::object({{"ns", owner.holder.ns},
-                        {"gatewayNs", owner.holder.gateway_ns},
-                        {"multiLabel", owner.multi_label},
-                        {"shared", owner.shared},
-                        {"refused", owner.refused}});
+  Value out = Value::object({{"ns", owner.holder.ns},
+                             {"gatewayNs", owner.holder.gateway_ns},
+                             {"multiLabel", owner.multi_label},
+                             {"closed", owner.closed}});
+  for (const auto& [ns, rank] : owner.guests)
+    out.member("guests").set(ns, static_cast<std::int64_t>(rank));
+  for (const std::string& ns : owner.refused) out.member("refused").push_back(ns);
+  return out;
 }
 
 HostOwner host_owner_from(const Value& value) {
-  return {{value["ns"].as_string(), value["gatewayNs"].as_string()},
-          value["multiLabel"].as_bool(),
-          value["shared"].as_bool(),
-          value["refused"].as_bool()};
+  HostOwner out{{value["ns"].as_string(), value["gatewayNs"].as_string()},
+                value["multiLabel"].as_bool(),
+                value["closed"].as_bool()};
+  for (const api::Member& guest : value["guests"].members()) {
+    out.guests.emplace(guest.name, static_cast<std::size_t>(guest.value.as_int()));
+  }
+  for (const Value& ns : value["refused"].items()) out.refused.insert(ns.as_string());
+  return out;
 }
 
 Value to_value(const TlsSettings& settings) {

@@ -96,7 +96,10 @@ Task<void> ConfigTracker::start(TaskGroup* group) {
   co_await classes_.wait_synced();
   co_await pools_.wait_synced();
   group->spawn("gateways", gateways_.run(group));
-  co_await gateways_.wait_synced();
+  // An offline agent cannot learn that a CRD is absent, and a CRD may be missing from a set.
+  constexpr Duration kGatewayTimeout = 10s;
+  Task<void> waiting = race(gateways_.wait_synced(), env_.clock->sleep_for(kGatewayTimeout));
+  co_await std::move(waiting);
 }
 
 std::vector<Ptr<networkingv1::Ingress>> ConfigTracker::served_ingresses() const {
@@ -143,10 +146,9 @@ bool ConfigTracker::is_new_report(const std::string& key) {
 
 void ConfigTracker::report_conflict(const api::Object& object, const std::string& host) {
   if (!is_new_report(object.uid() + host)) return;
-  events_.event(object, "Warning", "HostConflict",
-                fmt::format("failed to serve {}: another namespace has named this host first; its "
-                            "owner can share it with the annotation {}",
-                            host, kSharedHostsAnnotation));
+  events_.event(
+      object, "Warning", "HostConflict",
+      fmt::format("failed to serve {}: another namespace has named this host first", host));
 }
 
 // Budgets depend on the node's memory, so the controller cannot report this.

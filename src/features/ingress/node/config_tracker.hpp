@@ -24,7 +24,7 @@ class ConfigTracker {
                 std::string cluster_domain, std::function<void()> on_change);
 
   // Starts its tasks in `group`, and waits for the objects. Without the Gateways, an Ingress could
-  // serve their hosts.
+  // serve their hosts, but it waits only a limited time for those.
   Task<void> start(TaskGroup* group);
   bool changed() const noexcept { return routes_stale_ || credentials_stale_ || pools_.changed(); }
   // Processes changes, and watches the required Secrets and ConfigMaps in `group`.

@@ -67,6 +67,14 @@ bool is_eligible(const Route& route, const GatewayListener* listener, const Host
          (owner == nullptr || owner->permits(route.ns(), listener->claimant.gateway_ns));
 }
 
+// Whether newer namespaces must leave `path`, which `route` matches, to it.
+bool is_protected(const Route& route, std::string_view path) {
+  if (route.host.empty()) return false;
+  if (route.refused || route.serves_sign_in) return true;
+  return route.restricted &&
+         (route.sign_in_path.empty() || !has_path_prefix(route.sign_in_path, path));
+}
+
 // Returns the first result of `find` that is not null, for the host patterns of the Gateway API
 // that match `host`, from the most specific one to "".
 template <class Find>
@@ -213,7 +221,6 @@ const Route* Router::find_tls_route(const GatewayListener& listener, std::string
 
 bool Router::matches(const Route& route, std::string_view path, const http::Request& request,
                      MatchState& state) const {
-  if (!is_eligible(route, state.listener, state.owner)) return false;
   const auto known = patterns_.find(&route);
   const Patterns* patterns = known == patterns_.end() ? nullptr : known->second.get();
   if (patterns != nullptr && state.last_tried != nullptr) *state.last_tried = &route;
@@ -248,7 +255,8 @@ const Route* Router::first_match(const std::vector<const Route*>& routes, std::s
                                  const http::Request& request, bool multi_label,
                                  MatchState& state) const {
   for (const Route* route : routes) {
-    if ((!multi_label || route->multi_label_wildcard) && matches(*route, path, request, state))
+    if ((!multi_label || route->multi_label_wildcard) &&
+        is_eligible(*route, state.listener, state.owner) && matches(*route, path, request, state))
       return route;
   }
   return nullptr;
@@ -297,7 +305,8 @@ const Route* Router::find_path(const Port& port, std::string_view path,
   const auto find_route = [&](std::string_view pattern, bool multi_label) -> const Route* {
     if (const auto entry = owners_.hosts.find(pattern);
         state.owner != nullptr && !multi_label && entry != owners_.hosts.end() &&
-        entry->second.refused && state.owner->permits(entry->second.holder.ns)) {
+        std::ranges::any_of(entry->second.refused,
+                            [&](const std::string& ns) { return state.owner->permits(ns); })) {
       return &refusal_;
     }
     const auto found = port.hosts.find(pattern);
@@ -314,7 +323,56 @@ const Route* Router::find_path(const Port& port, std::string_view path,
   if (route == nullptr) route = find_route("", false);
   if (route == nullptr) route = first_match(port.default_backends, path, request, false, state);
   // A route that was skipped may have been a restricted one.
-  return state.exceeded() ? nullptr : route;
+  if (state.exceeded()) return nullptr;
+  if (state.owner == nullptr || state.owner->closed || route == &refusal_) return route;
+  if (route != nullptr && (state.owner->guests.empty() || is_protected(*route, path))) return route;
+  return find_added_path(port, path, request, route, state);
+}
+
+bool Router::is_below(const Route& newer, const Route& older, const http::Request& request,
+                      MatchState& state) const {
+  if (newer.host != older.host) return older.host.empty() || newer.host == state.host;
+  const std::string written = is_ingress_pattern(older)
+                                  ? older.path.substr(kPatternStart.size(), path_length(older))
+                                  : older.path;
+  return !older.exact && path_length(newer) > path_length(older) &&
+         !matches(newer, written, request, state);
+}
+
+// `state` is a copy, so that these patterns do not spend the owner's budget.
+const Route* Router::find_added_path(const Port& port, std::string_view path,
+                                     const http::Request& request, const Route* route,
+                                     MatchState state) const {
+  const HostOwner& owner = *state.owner;
+  // The namespaces that have not named the host get only what nobody else serves.
+  constexpr std::size_t kOthers = SIZE_MAX;
+  const bool admits_others = route == nullptr && owner.holder.gateway_ns.empty();
+  std::map<std::size_t, const Route*> best;  // of each guest
+  const auto consider = [&](std::string_view ns, const Route* candidate) {
+    const auto guest = owner.guests.find(ns);
+    const std::size_t rank = guest == owner.guests.end() ? kOthers : guest->second;
+    if (candidate->listener || (rank == kOthers && !admits_others) || owner.permits(ns) ||
+        best.contains(rank))
+      return;
+    if (matches(*candidate, path, request, state)) best.emplace(rank, candidate);
+  };
+  for (const std::string& host : {state.host, wildcard_of(state.host), std::string()}) {
+    if (const auto entry = owners_.hosts.find(host); entry != owners_.hosts.end()) {
+      for (const std::string& ns : entry->second.refused) consider(ns, &refusal_);
+    }
+    if (const auto found = port.hosts.find(host); found != port.hosts.end()) {
+      for (const Route* candidate : found->second) consider(candidate->ns(), candidate);
+    }
+  }
+  for (const Route* candidate : port.default_backends) consider(candidate->ns(), candidate);
+  const Route* chosen = route;
+  for (const auto& [rank, candidate] : best) {
+    if (chosen != nullptr && (rank == kOthers || !is_below(*candidate, *chosen, request, state)))
+      continue;
+    if (chosen == nullptr || !candidate->refused) chosen = candidate;
+    if (is_protected(*candidate, path)) break;
+  }
+  return state.exceeded() ? route : chosen;
 }
 
 }  // namespace skiff::ingress

@@ -73,6 +73,14 @@ class Router {
                MatchState& state) const;
   const Route* find_path(const Port& port, std::string_view path, const http::Request& request,
                          MatchState& state) const;
+  // Returns the route of another namespace's Ingress that takes the request, or else `route`, which
+  // is that of the host's owner and may be null.
+  const Route* find_added_path(const Port& port, std::string_view path,
+                               const http::Request& request, const Route* route,
+                               MatchState state) const;
+  // Whether a newer namespace's route is more specific, and no other spelling of the same path.
+  bool is_below(const Route& newer, const Route& older, const http::Request& request,
+                MatchState& state) const;
   const Route* first_match(const std::vector<const Route*>& routes, std::string_view path,
                            const http::Request& request, bool multi_label, MatchState& state) const;
 

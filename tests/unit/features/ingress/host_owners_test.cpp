@@ -16,6 +16,8 @@ using namespace skiff::ingress;
 namespace {
 
 const std::string kBackend = "{service: {name: web, port: {number: 80}}}";
+const std::string kNginx = "nginx.ingress.kubernetes.io/";
+const std::string kClientCa = kNginx + "auth-tls-secret: ca";
 const std::string kSnippet = "nginx.ingress.kubernetes.io/server-snippet: x";
 const std::string kAllowList = "nginx.ingress.kubernetes.io/allowlist-source-range: 10.0.0.0/8";
 
@@ -70,6 +72,8 @@ struct Objects {
     conflicts = hosts.conflicts.size();
     IngressPlan served = plan_ingresses(ingresses, hosts.owners);
     std::ranges::move(served.routes, std::back_inserter(all.routes));
+    for (Route& one : all.routes) one = route_from(to_value(one));
+    for (auto& [host, owner] : served.owners.hosts) owner = host_owner_from(to_value(owner));
     router.emplace(all.routes, all.listeners, served.owners);
   }
   // The key of the object that serves the request, or else the status.
@@ -83,6 +87,7 @@ struct Objects {
     request.headers.add("Host", host);
     const Route* found = router->find(80, request);
     if (found == nullptr) return "404";
+    restricted = found->restricted;
     return found->refused ? "403" : found->name.substr(found->name.find('/') + 1);
   }
 
@@ -91,25 +96,22 @@ struct Objects {
   std::vector<Ptr<networkingv1::Ingress>> ingresses;
   std::optional<Router> router;
   std::size_t conflicts = 0;
+  bool restricted = false;  // the route of the last get()
 };
 
 const std::string kAppMatch = "{matches: [{path: {value: /app}}]}";
 
 }  // namespace
 
-TEST_CASE("hosts: another namespace's Ingress neither takes nor refuses requests") {
+TEST_CASE("hosts: another namespace's Ingress neither takes nor refuses a Gateway's requests") {
   for (const std::string owned : {"shop.example", "*.example"}) {
-    for (const std::string by : {"Ingress", "listener", "route"}) {
+    for (const std::string by : {"listener", "route"}) {
       for (const std::string& spec : {rule("shop.example", "/app/login"), rule("shop.example"),
                                       rule("*.example"), rule(""), "defaultBackend: " + kBackend}) {
         CAPTURE(owned, by, spec);
         Objects o;
-        if (by == "Ingress") {
-          o.ingress("v/app", rule(owned, "/app"));
-        } else {
-          o.gateway(by == "listener" ? owned : "");
-          o.route("v/app", by == "route" ? "'" + owned + "'" : "", kAppMatch);
-        }
+        o.gateway(by == "listener" ? owned : "");
+        o.route("v/app", by == "route" ? "'" + owned + "'" : "", kAppMatch);
         o.ingress("a/plain", spec);
         o.ingress("a/snippet", spec, kSnippet);
         CHECK(o.get("shop.example", "/app/login") == "v/app");
@@ -133,15 +135,79 @@ TEST_CASE("hosts: a Gateway serves an Ingress's host only for its owner") {
   CHECK(o.get("shop.example", "/app") == "v/app");
 }
 
-TEST_CASE("hosts: only the owner can share a host") {
-  const std::string share = "skiff.io/shared-hosts: 'true'";
+TEST_CASE("hosts: routes of several namespaces share a Gateway's host") {
   Objects o;
-  o.ingress("v/shop", rule("shop"));
-  o.ingress("a/blog", rule("shop", "/blog"), share);
-  CHECK(o.get("shop", "/blog") == "v/shop");
-  o.ingress("v/cart", rule("shop", "/cart"), share);
-  CHECK(o.get("shop", "/blog") == "a/blog");
+  o.gateway("");
+  o.route("v/site", "shop");
+  o.route("a/app", "shop", kAppMatch);
+  CHECK(o.get("shop") == "v/site");
+  CHECK(o.get("shop", "/app") == "a/app");
   CHECK(o.conflicts == 0);
+}
+
+TEST_CASE("hosts: Ingresses of other namespaces add paths") {
+  Objects o;
+  o.ingress("v/app", rule("shop", "/app"));
+  o.ingress("a/blog", rule("shop", "/app/blog"), kAllowList);
+  o.ingress("b/below", rule("shop", "/app/blog/x"));
+  o.ingress("b/docs", rule("shop", "/docs"));
+  o.ingress("c/rest", "defaultBackend: " + kBackend);
+  o.ingress("v/all", rule("*.example"));
+  o.ingress("a/one", rule("one.example"));
+  CHECK(o.get("shop", "/app/blog/x") == "a/blog");
+  CHECK(o.get("shop", "/docs") == "b/docs");
+  CHECK(o.get("shop") == "c/rest");
+  CHECK(o.get("one.example") == "a/one");
+  CHECK(o.conflicts == 0);
+  o.ingress("b/snippet", rule("shop", "/app/x"), kSnippet);
+  CHECK(o.get("shop", "/docs") == "403");
+  CHECK(o.get("shop", "/app/x") == "v/app");
+  CHECK(o.get("shop", "/app/blog") == "a/blog");
+}
+
+TEST_CASE("hosts: the owner keeps its paths") {
+  for (const std::string& annotation :
+       {kSnippet, kAllowList, kClientCa, kNginx + "use-regex: 'true'"}) {
+    for (const char* path : {"/app", "/app/", "/app.*"}) {
+      CAPTURE(annotation, path);
+      Objects o;
+      o.ingress("a/edited", rule("shop", path),
+                annotation + ", skiff.io/hosts-added: 'shop=2026-02-01T00:00:00Z'");
+      o.ingress("v/app", rule("shop", "/app"));
+      CHECK(o.get("shop", "/app") == "v/app");
+      CHECK(!o.restricted);
+    }
+  }
+}
+
+TEST_CASE("hosts: no path is added below a restriction") {
+  for (const char* host : {"shop.example", "*.example"}) {
+    for (const std::string& annotation : {kAllowList, kClientCa}) {
+      CAPTURE(host, annotation);
+      Objects o;
+      o.ingress("v/admin", rule(host, "/admin"), annotation);
+      o.ingress("a/login", rule("shop.example", "/admin/login"));
+      o.ingress("a/blog", rule("shop.example", "/blog"));
+      CHECK(o.get("shop.example", "/admin/login") == "v/admin");
+      CHECK(o.get("shop.example", "/blog") == (annotation == kClientCa ? "404" : "a/blog"));
+    }
+  }
+}
+
+TEST_CASE("hosts: one other namespace can serve the sign-in path") {
+  for (const std::string& urls :
+       {kNginx + "auth-url: 'https://$host/oauth2/auth'",
+        fmt::format(
+            "{0}auth-url: 'http://proxy.o.svc/check', {0}auth-signin: 'https://$host/oauth2/start'",
+            kNginx)}) {
+    Objects o;
+    o.ingress("v/app", rule("shop"), urls);
+    o.ingress("o/proxy", rule("shop", "/oauth2"));
+    o.ingress("a/verdict", rule("shop", "/oauth2/auth"));
+    o.ingress("a/login", rule("shop", "/login"));
+    CHECK(o.get("shop", "/oauth2/auth") == "o/proxy");
+    CHECK(o.get("shop", "/login") == "v/app");
+  }
 }
 
 TEST_CASE("hosts: without a host, the older route wins and refusals stay in their namespace") {
@@ -184,10 +250,11 @@ TEST_CASE("hosts: the owner's certificate precedes those of other namespaces") {
   HostOwners owners;
   owners.claim("shop.example", {"v", ""});
   owners.claim("routed.example", {"v2", "g"});
-  Names foreign{"shop.example", "*.example"}, wildcard{"*.example"}, fallback{""};
+  owners.claim("bare", {"v", ""});
+  Names foreign{"bare", "shop.example", "*.example"}, wildcard{"*.example"}, fallback{""};
   assign_certificates(owners,
                       {{{"a", ""}, &foreign}, {{"v", ""}, &wildcard}, {{"g", "g"}, &fallback}});
-  CHECK(foreign == Names{"*.example"});
+  CHECK(foreign == Names{"bare", "*.example"});
   CHECK(wildcard == Names{"*.example", "shop.example"});
   CHECK(fallback == Names{"", "routed.example"});
 }
