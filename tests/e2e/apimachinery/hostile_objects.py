@@ -99,7 +99,8 @@ def pods():
         "name": "v",
         "configMap": {"name": "large", "items": [{"key": "k", "path": f"p{i}"} for i in range(3000)]},
     }
-    create(CORE + "pods", "items", spec={"containers": [CONTAINER], "volumes": [volume]})
+    container = {**CONTAINER, "volumeMounts": [{"name": "v", "mountPath": "/v"}]}
+    create(CORE + "pods", "items", spec={"containers": [container], "volumes": [volume]})
     wait_for_text(CORE + "events", "exceed 64 MiB")
 
 
