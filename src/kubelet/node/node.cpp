@@ -323,7 +323,7 @@ Task<void> NodeReporter::register_node() {
       auto patching = nodes_.patch(key_, api::PatchType::merge, std::move(node));
       known = co_await std::move(patching);
     }
-    // An unchanged Node's revision may be too old to read, so a first registration leaves this.
+    // An unchanged Node's revision may be very old, so a first registration leaves this.
     if (known && existed_at_ != 0) existed_at_ = client::revision_of(*known->object());
     if (known && !ready_) co_return;
     if (known && co_await write_status()) co_return;
@@ -418,17 +418,16 @@ Task<bool> NodeReporter::needs_registration(Result<Ptr<corev1::Node>> node) {
   // Elsewhere, deleting a Node gives its name to another machine.
   if (options_.node_labels.contains(wellknown::kLocalCluster)) co_return true;
   if (existed_at_ == 0) co_return false;
-  // A Node that was deleted is in the cluster's history; one that a restore has lost is not.
-  api::ListOptions earlier;
-  earlier.field_selector = "metadata.name=" + key_.name;
-  earlier.resource_version = std::to_string(existed_at_);
-  earlier.resource_version_match = "Exact";
-  const auto list = co_await nodes_.list(key_.ns, earlier);
-  if (!list) {
-    const Error& error = list.error();
-    co_return error.code == Code::expired || has_cause(error, "ResourceVersionTooLarge");
-  }
-  if (list->items.empty()) co_return true;
+  // A restore or a reset makes the revisions jump (store/history_fork.hpp). Missing history would
+  // prove nothing: it expires, and a server that has just joined has none.
+  constexpr std::int64_t kMinJump = 1'000'000;
+  api::ListOptions own;
+  own.field_selector = "metadata.name=" + key_.name;
+  const auto list = co_await nodes_.list(key_.ns, own);
+  if (!list || !list->items.empty()) co_return false;
+  const auto newest = parse_integer<std::int64_t>(list->resource_version);
+  if (!newest) co_return false;
+  if (*newest < existed_at_ || *newest - existed_at_ > kMinJump) co_return true;
   log::warn("kubelet", "the Node was deleted; restart skiff to register it again");
   existed_at_ = 0;
   co_return false;
