@@ -248,10 +248,14 @@ TEST_CASE("statuses are batched, and rewritten after external changes") {
   CHECK(api.batches == 1);
   CHECK(find("p")->status().phase() == "Running");
 
-  writer.set(find("p"), wanted);
   writer.set(before, wanted);  // the cache does not show the write yet
   loop.run(1s);
+  writer.set(find("p"), wanted);
+  loop.run(1s);
   CHECK(api.batches == 1);
+  writer.set(before, wanted);  // a restore has reverted the pod
+  loop.run(1s);
+  CHECK(api.batches == 2);
 
   auto changed = find("p")->json();
   changed.member("status").set("phase", "Pending");
