@@ -70,9 +70,10 @@ def on_two_servers(*args):
     return together(*(skiff(server, *args) for server in (a, a, b)))
 
 
-def killed_midway(command, calls):
+def killed_midway(command, calls, prepare=lambda: None):
     """Kills the command before the first of these system calls, then before the second, and so on until it finishes."""
     for count in itertools.count(1):
+        prepare()
         done = run(injected(command, calls, f"signal=KILL:when={count}"))
         if done.returncode >= 0:
             check(done.returncode == 0 and count > 1, f"attempt {count}: {done}")
@@ -200,6 +201,8 @@ def user_and_upgrade_commands():
         killed_midway(skiff(a, *args), SENDS)
     on_two_servers("user", "rm", "ali")
     check("ali" not in testbed.command("user", "ls").stdout, "the user remains")
+    killed_midway(skiff(a, "user", "rm", "ali"), SENDS, lambda: testbed.command("user", "add", "ali", "--role", "view"))
+    check("ali" not in testbed.command("user", "ls").stdout, "the user remains")
 
 
 def snapshot_commands():
@@ -208,13 +211,14 @@ def snapshot_commands():
     on_two_servers("snapshot", "save", saved / "together.snapshot")
     on_two_servers("snapshot", "save", saved / "together.snapshot.age", "--passphrase-file", passphrase)
     killed_midway(skiff(a, "snapshot", "save", saved / "killed.snapshot"), "fsync")
-    check(len(os.listdir(saved)) == 3, os.listdir(saved))
+    killed_midway(skiff(a, "snapshot", "save", saved / "killed.snapshot.age", "--passphrase-file", passphrase), "fsync")
+    check(len(os.listdir(saved)) == 4, os.listdir(saved))
     c.stop()
     c.start("--snapshot-dir", saved, "--snapshot-retention", "2")
     wait_for_servers()
     with concurrent.futures.ThreadPoolExecutor() as pool:
         statuses = list(pool.map(lambda _: c.request("POST", "/skiff/v1/snapshots", timeout=60)[0], range(4)))
-    check(statuses == [200] * 4 and len(os.listdir(saved)) == 5, f"{statuses}: {os.listdir(saved)}")
+    check(statuses == [200] * 4 and len(os.listdir(saved)) == 6, f"{statuses}: {os.listdir(saved)}")
 
 
 def every_server_restarts_and_revoked_secrets_stay_revoked():

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """skiff install and uninstall, on a machine whose /etc and /usr/local are this test's own, with a stand-in for systemd."""
+import concurrent.futures
 import filecmp
 import itertools
 import os
@@ -53,6 +54,14 @@ def skiff(program, *args, ok=True, **environment):
         [program, *args], env=dict(os.environ, **environment), capture_output=True, text=True, timeout=120
     )
     check(not ok or done.returncode == 0, done.stdout + done.stderr)
+    return done
+
+
+def twice_at_once(*command):
+    """Returns a run that has succeeded. The other may fail with a message."""
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        done, other = sorted(pool.map(lambda _: skiff(*command, ok=False), range(2)), key=lambda run: run.returncode)
+    check(done.returncode == 0 and (other.returncode == 0 or "skiff" in other.stderr), f"{done} {other}")
     return done
 
 
@@ -136,7 +145,7 @@ def running():
 
 def an_upgrade_keeps_pods():
     before, pod = pathlib.Path("/usr/local/bin/skiff").read_bytes(), running()
-    done = skiff(another_version("newer"), "install")
+    done = twice_at_once(another_version("newer"), "install")
     check("skiff is running" in done.stdout, done.stdout)
     check(pathlib.Path("/usr/local/bin/skiff.previous").read_bytes() == before, "the version before is kept")
     check(pod.endswith(" 0 true;") and running() == pod, "the pod went on")
@@ -297,7 +306,10 @@ def an_upgrade_keeps_an_agent_an_agent():
 
 
 def no_server_is_installed_on_the_data_of_an_agent():
-    skiff(SKIFF, "uninstall", "--keep-data")
+    uninstall = SKIFF, "uninstall", "--keep-data"
+    killed = skiff("strace", "-o", "/dev/null", "--inject=/^unlink:signal=KILL:when=2", *uninstall, ok=False)
+    check(killed.returncode < 0, killed)
+    twice_at_once(*uninstall)
     (disk / "agent.json").write_text("{}")  # as after a join
     done = skiff(SKIFF, "install", "--", "--data-dir", disk, ok=False)
     check("add --agent" in done.stderr and not os.path.exists(UNIT), done.stdout + done.stderr)
