@@ -306,7 +306,7 @@ def an_upgrade_keeps_an_agent_an_agent():
 
 
 def no_server_is_installed_on_the_data_of_an_agent():
-    uninstall = SKIFF, "uninstall", "--keep-data"
+    uninstall = SKIFF, "uninstall", "--keep-data", "--data-dir", disk
     killed = skiff("strace", "-o", "/dev/null", "--inject=/^unlink:signal=KILL:when=2", *uninstall, ok=False)
     check(killed.returncode < 0, killed)
     twice_at_once(*uninstall)
