@@ -33,14 +33,14 @@ class Load:
         self.stop()
 
     def read(self):
-        check(select.select([self.process.stdout], [], [], TIMEOUT)[0], f"{self.name}: timed out after {TIMEOUT} s")
+        assert select.select([self.process.stdout], [], [], TIMEOUT)[0], f"{self.name}: timed out after {TIMEOUT} s"
         fields = self.process.stdout.readline().decode().split()
-        check(fields, f"{self.name}: the load generator failed")
+        assert fields, f"{self.name}: the load generator failed"
         return fields
 
     def expect(self, word):
         fields = self.read()
-        check(fields[0] == word, f"{self.name}: want '{word}' from the load generator, got {fields}")
+        assert fields[0] == word, f"{self.name}: want '{word}' from the load generator, got {fields}"
         return int(fields[1])
 
     def begin(self):

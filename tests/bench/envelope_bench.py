@@ -42,7 +42,7 @@ class Connection:
         )
         response = self.http.getresponse()
         data = response.read()
-        check(response.status < 300, f"{method} {path}: {response.status} {data[:400]}")
+        assert response.status < 300, f"{method} {path}: {response.status} {data[:400]}"
         return json.loads(data) if response.getheader("Content-Type") == "application/json" else data.decode()
 
 
@@ -69,7 +69,7 @@ class Prober(threading.Thread):
     def stop(self):
         self.stopped = True
         self.join()
-        check(not self.error, f"a GET failed: {self.error}")
+        assert not self.error, f"a GET failed: {self.error}"
 
 
 def percentile_ms(samples, fraction):
@@ -160,7 +160,7 @@ class Envelope:
             (pod["metadata"]["name"], pod["status"]["podIP"], True)
             for pod in listed("/api/v1/namespaces/default/pods?labelSelector=app%3Dlarge")
         )
-        check(len(pods) == self.options.large, f"the large Deployment has {len(pods)} pods")
+        assert len(pods) == self.options.large, f"the large Deployment has {len(pods)} pods"
         slices = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices?labelSelector=kubernetes.io/service-name%3Dlarge"
         self.wait(
             "an endpoint for each pod",
@@ -297,10 +297,7 @@ class Envelope:
         self.wait_rolled_out(*self.large, generation=2)
         self.check_endpoints()
         self.measure(f"delete {options.pods} pods", options.pods, self.delete)
-        check(
-            "unexpected exception" not in self.cluster.log_file.read_text(errors="replace"),
-            "the server logged an exception",
-        )
+        assert "unexpected exception" not in self.cluster.log_file.read_text(errors="replace"), "the server logged an exception"
 
 
 def main():

@@ -45,7 +45,7 @@ def pod(name, script, **more):
 
 def create(document):
     status, _, body = a.request("POST", PODS, document)
-    harness.check(status == 201, body)
+    assert status == 201, body
 
 
 def is_ready(one):
@@ -87,7 +87,7 @@ def exec_once():
     output = b""
     while b"Success" not in output:
         piece = sock.recv(4096)
-        harness.check(piece, f"exec ended with {output!r}")
+        assert piece, f"exec ended with {output!r}"
         output += piece
     sock.close()
     return (time.monotonic() - began) * 1000
@@ -127,7 +127,7 @@ def speed(*args):
         text=True,
     )
     rate, size = map(float, done.stdout.split())
-    harness.check(size >= SIZE * 1e6, f"only {size:.0f} bytes came: {done.stderr}")
+    assert size >= SIZE * 1e6, f"only {size:.0f} bytes came: {done.stderr}"
     return rate / 1e6
 
 

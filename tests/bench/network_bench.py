@@ -70,7 +70,7 @@ def throughput(web, client, address):
 def ingress(address):
     def rate(port):
         report = output_of(f"wrk -t1 -c64 -d{SECONDS} http://127.0.0.1:{port}/")
-        harness.check("Non-2xx" not in report, report)
+        assert "Non-2xx" not in report, report
         return float(re.search(r"Requests/sec: +(\S+)", report)[1])
 
     cluster.kubectl("create", "ingress", "web", "--rule=/*=web:8080")

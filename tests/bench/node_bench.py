@@ -37,7 +37,7 @@ def report(row, value):
 
 def api(method, path, body=None):
     status, text = container_view.request(method, path, body)
-    check(status < 300, f"{method} {path}: {text}")
+    assert status < 300, f"{method} {path}: {text}"
     return json.loads(text)
 
 

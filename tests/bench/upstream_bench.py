@@ -56,7 +56,7 @@ def get(path, port=API_PORT):
 
 def revision():
     status, body = get(PODS + "?limit=1")
-    check(status == 200, f"failed to list pods: {status} {body[:300]}")
+    assert status == 200, f"failed to list pods: {status} {body[:300]}"
     return json.loads(body)["metadata"]["resourceVersion"]
 
 

@@ -64,7 +64,7 @@ def paced_creates(cluster, prefix, rate=200, seconds=5):
         connection.request("POST", "/api/v1/namespaces/default/configmaps", body, headers)
         response = connection.getresponse()
         response.read()
-        check(response.status == 201, f"create: {response.status}")
+        assert response.status == 201, f"create: {response.status}"
         times.append((time.monotonic() - start) * 1000)
     times.sort()
     return times[len(times) // 2], times[len(times) * 99 // 100]

@@ -62,7 +62,7 @@ started = time.monotonic()
 
 def api(method, path, body=None, accept=()):
     status, headers, text = server.request(method, path, body, timeout=TIMEOUT)
-    check(200 <= status < 300 or status in accept, f"{method} {path}: {status} {text[:300]}")
+    assert 200 <= status < 300 or status in accept, f"{method} {path}: {status} {text[:300]}"
     return json.loads(text) if headers.get("Content-Type") == "application/json" else text
 
 
@@ -71,15 +71,15 @@ def items(path):
 
 
 def node_is_alive(role, node):
-    check(node.process.poll() is None, f"the {role} exited with {node.process.returncode}")
+    assert node.process.poll() is None, f"the {role} exited with {node.process.returncode}"
     lease = api("GET", "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/" + node.name)
     age = time.time() - datetime.datetime.fromisoformat(lease["spec"]["renewTime"]).timestamp()
-    check(age < TIMEOUT, f"the {role} has not renewed its Lease for {age:.0f} s")
+    assert age < TIMEOUT, f"the {role} has not renewed its Lease for {age:.0f} s"
     earlier = [s for s in samples if s["minute"] <= samples[-1]["minute"] - 3]
     if earlier and args.interval >= 1:
         first, last = earlier[-1], samples[-1]
         load = (last[f"{role} cpu"] - first[f"{role} cpu"]) / 60 / (last["minute"] - first["minute"])
-        check(load < 0.25, f"the {role} has used {load:.0%} of a core for three minutes")
+        assert load < 0.25, f"the {role} has used {load:.0%} of a core for three minutes"
 
 
 def usage(node):
@@ -266,7 +266,7 @@ def delete_everything():
 def until_empty(problem, find):
     end = time.monotonic() + 2 * TIMEOUT
     while found := find():
-        check(time.monotonic() < end, f"{problem}: {found}")
+        assert time.monotonic() < end, f"{problem}: {found}"
         time.sleep(1)
 
 

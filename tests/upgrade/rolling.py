@@ -91,9 +91,9 @@ def check_pods():
         if name.startswith("steady"):
             served = lambda: "hello" in in_pod(name, "wget", "-qO-", "127.0.0.1")  # noqa: E731
             wait_for(f"a command in {name}", served, 60, 0.5)
-            check(first.kubectl("logs", name).stdout == "started\n", f"{name} has another log")
+            assert first.kubectl("logs", name).stdout == "started\n", f"{name} has another log"
         status = pod_status(name)
-        check(status["containerID"] == container and "running" in status["state"], f"{name} was restarted: {status}")
+        assert status["containerID"] == container and "running" in status["state"], f"{name} was restarted: {status}"
 
 
 def restart_a_container_in_each_old_shim():
@@ -139,7 +139,7 @@ def replace(node, binary):
     else:
         node.start(seconds=120)
         await_replication()
-    check(fleet.recorder.poll() is None, "the load has ended")
+    assert fleet.recorder.poll() is None, "the load has ended"
 
 
 def await_replication():
@@ -190,8 +190,8 @@ def has_new_formats():
 def check_cannot_finalize(obstacle):
     version = upgrade_status()["clusterVersion"]
     done = fleet.command("upgrade", "finalize", ok=False)
-    check(done.returncode == 1 and obstacle in done.stderr, done.stdout + done.stderr)
-    check(upgrade_status()["clusterVersion"] == version, "the cluster version has changed")
+    assert done.returncode == 1 and obstacle in done.stderr, done.stdout + done.stderr
+    assert upgrade_status()["clusterVersion"] == version, "the cluster version has changed"
 
 
 def upgrade():
@@ -225,11 +225,11 @@ def finalize():
     replace(last, NEW)
     wait_for("the agent's version", lambda: versions_of("d") == versions_of(first.name))
     print(fleet.command("upgrade", "finalize").stdout)
-    check(not has_new_formats(), "the cluster version is unchanged")
+    assert not has_new_formats(), "the cluster version is unchanged"
     await_replication()
     last.stop()
     last.binary = OLD
-    check("a finalized upgrade is permanent" in last.refused(), "the old binary gave another reason")
+    assert "a finalized upgrade is permanent" in last.refused(), "the old binary gave another reason"
     replace(last, NEW)
     # The new format is replayed from the log.
     for server in fleet.control:
@@ -238,16 +238,16 @@ def finalize():
     joining = fleet.servers["e"] = type(first)(fleet, "e", 5)
     joining.binary = OLD
     flags = "--server", f"https://{first.ip}:6443", "--token", fleet.command("token", "create").stdout.strip()
-    check("install a newer skiff" in joining.refused(*flags), "the old binary was refused for another reason")
+    assert "install a newer skiff" in joining.refused(*flags), "the old binary was refused for another reason"
     check_pods()
 
 
 def the_history_is_linearizable():
     fleet.recorder.stdin.close()
-    check(fleet.recorder.wait(300) == 0, "the recorder failed")
+    assert fleet.recorder.wait(300) == 0, "the recorder failed"
     for server in fleet.control:
-        check(not (server.data / "damaged").exists(), f"the database of {server.name} was replaced")
-    check(subprocess.run([*CHECKER, "check", fleet.history]).returncode == 0, "the checker has found a violation")
+        assert not (server.data / "damaged").exists(), f"the database of {server.name} was replaced"
+    assert subprocess.run([*CHECKER, "check", fleet.history]).returncode == 0, "the checker has found a violation"
 
 
 def pods_can_be_deleted():

@@ -155,7 +155,7 @@ def an_agent_joins_under_kube_controller_manager():
     testbed.manager = subprocess.Popen(["ip", "netns", "exec", a.space, *command], stdout=b.log, stderr=b.log)
     b.begin("--server", f"https://{a.ip}:6443", "--token", join_token())
     wait_until_ready("node/b")
-    check(get("node/b")["spec"]["podCIDR"], "the agent has no pod CIDR")
+    assert get("node/b")["spec"]["podCIDR"], "the agent has no pod CIDR"
 
 
 def its_pods_run_and_users_get_credentials():
@@ -165,7 +165,7 @@ def its_pods_run_and_users_get_credentials():
     apply({"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": "demo"}, "spec": spec})
     wait_for("a pod on each node", lambda: get("daemonset/demo")["status"]["numberReady"] == 2, 120, 0.5)
     a.kubectl("delete", "daemonset/demo")
-    check("client-certificate-data" in testbed.command("user", "add", "ali", "--role", "view").stdout, "no certificate")
+    assert "client-certificate-data" in testbed.command("user", "add", "ali", "--role", "view").stdout, "no certificate"
     metadata = {"name": "token", "annotations": {"kubernetes.io/service-account.name": "default"}}
     apply({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": "kubernetes.io/service-account-token"})
     wait_for("the token", lambda: get("secret/token")["data"]["token"])
@@ -225,7 +225,7 @@ def logs_and_exec():
     wait_until_ready("pod/on-a")
     wait_until_ready("pod/on-c")
     wait_for("the log", lambda: a.kubectl("logs", "on-c", ok=False).stdout == "started\n")
-    check(in_pod("on-c", "hostname") == "on-c\n", "exec")
+    assert in_pod("on-c", "hostname") == "on-c\n", "exec"
 
 
 def services_and_dns_in_both_directions():
@@ -243,7 +243,7 @@ def every_published_address_answers():
     addresses = lambda name: {entry["ip"] for entry in get(name)["status"]["loadBalancer"]["ingress"]}
     wait_for("the load balancer", lambda: addresses("service/on-c") == {a.ip, b.ip, c.ip})
     a.kubectl("create", "ingress", "web", "--rule=/*=on-c:8080")
-    check(wait_for("the Ingress", lambda: addresses("ingress/web")) == {a.ip, b.ip}, "the Ingress has node c's address")
+    assert wait_for("the Ingress", lambda: addresses("ingress/web")) == {a.ip, b.ip}, "the Ingress has node c's address"
     for url in [f"http://{node.ip}:8080/" for node in (a, b, c)] + [f"http://{node.ip}/" for node in (a, b)]:
         wait_for(url, lambda: "hello" in fetch(url))
 

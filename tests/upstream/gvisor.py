@@ -78,7 +78,7 @@ def start():
 def the_kernel_is_gvisors():
     wait_for("its log", lambda: "Starting gVisor" in node.kubectl("logs", "sandboxed").stdout)
     done = node.shell("sandboxed", "busybox dmesg; exit 7", ok=False)
-    check("Starting gVisor" in done.stdout and done.returncode == 7, done)
+    assert "Starting gVisor" in done.stdout and done.returncode == 7, done
 
 
 def reaches(source, target):
@@ -96,7 +96,7 @@ def it_is_measured():
     name = node.json("get", "nodes")["items"][0]["metadata"]["name"]
     summary = json.loads(node.kubectl("get", "--raw", f"/api/v1/nodes/{name}/proxy/stats/summary").stdout)
     pod = next(pod for pod in summary["pods"] if pod["podRef"]["name"] == "sandboxed")
-    check(pod["memory"]["workingSetBytes"] > 0 and pod["containers"], pod)
+    assert pod["memory"]["workingSetBytes"] > 0 and pod["containers"], pod
 
 
 def it_survives_a_restart_and_ends_with_its_pod():
@@ -104,7 +104,7 @@ def it_survives_a_restart_and_ends_with_its_pod():
     node.kill()
     node.start()
     wait_for("the Service", lambda: reaches("sandboxed", "plain"), 60)
-    check(node.container("sandboxed")["containerID"] == before, "the container was replaced")
+    assert node.container("sandboxed")["containerID"] == before, "the container was replaced"
     node.kubectl("delete", "pod", "sandboxed", "--grace-period=1")
     wait_for("the end of gVisor", lambda: not any("runsc" in args for args in host.host.processes().values()), 60)
 

@@ -66,25 +66,25 @@ def the_operator_starts_and_leads():
 def it_follows_its_resource():
     greet("hello")
     greet("good day")
-    check(field("greeting/one", ".metadata.finalizers"), "no finalizer")
+    assert field("greeting/one", ".metadata.finalizers"), "no finalizer"
 
 
 def it_restores_a_dependent_resource():
     cluster.kubectl("delete", "configmap/one")
     wait_for("the ConfigMap", lambda: field("configmap/one", ".data.text") == "good day")
-    check("WARN" not in log() and "ERROR" not in log(), log())
+    assert "WARN" not in log() and "ERROR" not in log(), log()
 
 
 def its_watches_survive_a_restart_of_the_server():
     cluster.stop()
     cluster.start()
     greet("again")
-    check(field("pod/operator", ".status.containerStatuses[0].restartCount") == "0", log())
+    assert field("pod/operator", ".status.containerStatuses[0].restartCount") == "0", log()
 
 
 def it_cleans_up():
     cluster.kubectl("delete", "greeting/one")
-    check("cleaned up one" in log(), log())
+    assert "cleaned up one" in log(), log()
     wait_for("the removal of the ConfigMap", lambda: not field("configmap/one", ".metadata.name"))
 
 

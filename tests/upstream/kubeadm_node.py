@@ -67,7 +67,7 @@ def start(*command):
 
 def kubeadm(*args):
     done = subprocess.run(["kubeadm", *args, "--config", HOME / "kubeadm.yaml"], capture_output=True, text=True)
-    check(done.returncode == 0, done.stderr)
+    assert done.returncode == 0, done.stderr
     return done.stdout
 
 
@@ -216,9 +216,9 @@ def scheduled_pods_reach_each_others_services():
 
 def logs_exec_and_port_forward():
     for pod in "on-b", "on-c":
-        check(a.kubectl("logs", pod).stdout == "started\n", "logs")
-        check(in_pod(pod, "cat", stdin="typed") == "typed", "exec")
-    check(a.kubectl("exec", "on-b", "--", "sh", "-c", "exit 7", ok=False).returncode == 7, "the exit code")
+        assert a.kubectl("logs", pod).stdout == "started\n", "logs"
+        assert in_pod(pod, "cat", stdin="typed") == "typed", "exec"
+    assert a.kubectl("exec", "on-b", "--", "sh", "-c", "exit 7", ok=False).returncode == 7, "the exit code"
     start("kubectl", "port-forward", "pod/on-b", "8080")
     fetch = ["curl", "-s", "-m", "3", "http://127.0.0.1:8080/"]
     wait_for("the port", lambda: "hello" in subprocess.run(fetch, capture_output=True, text=True).stdout, 60, 1)
@@ -226,13 +226,13 @@ def logs_exec_and_port_forward():
 
 def metrics():
     for path in "metrics/resource", "metrics/cadvisor", "stats/summary":
-        check('"on-b"' in a.kubectl("get", "--raw", "/api/v1/nodes/b/proxy/" + path).stdout, path)
+        assert '"on-b"' in a.kubectl("get", "--raw", "/api/v1/nodes/b/proxy/" + path).stdout, path
     # As metrics-server and Prometheus do it.
     a.kubectl("create", "clusterrole", "scraper", "--verb=get", "--resource=nodes/metrics")
     a.kubectl("create", "clusterrolebinding", "scraper", "--clusterrole=scraper", "--serviceaccount=default:default")
     bearer = "--oauth2-bearer", a.kubectl("create", "token", "default").stdout.strip()
     codes = [kubelet_status(b, "/metrics/resource", *bearer), kubelet_status(b, "/pods", *bearer)]
-    check(codes + [kubelet_status(b, "/metrics/resource")] == [200, 403, 401], codes)
+    assert codes + [kubelet_status(b, "/metrics/resource")] == [200, 403, 401], codes
 
 
 def pods_change_and_end():
@@ -283,11 +283,11 @@ def a_csi_volume_is_attached_and_expanded():
 
 def certificates_rotate():
     wait_for("a new key", lambda: saved_credential(b, "client-key") != first_keys["b"], 120)
-    check(not serving_certificate_verifies(c, CA), "a certificate without approval")
+    assert not serving_certificate_verifies(c, CA), "a certificate without approval"
     status = testbed.command("status", at="c", ok=False)
-    check("the serving certificate is not renewed: its request is pending" in status.stdout, status)
+    assert "the serving certificate is not renewed: its request is pending" in status.stdout, status
     pending = get("csr", "--field-selector=spec.signerName=kubernetes.io/kubelet-serving")["items"]
-    check([request["spec"]["username"] for request in pending] == ["system:node:c"], pending)
+    assert [request["spec"]["username"] for request in pending] == ["system:node:c"], pending
     a.kubectl("certificate", "approve", pending[0]["metadata"]["name"])
     wait_for("the serving certificate", lambda: serving_certificate_verifies(c, CA), 60, 1)
 
@@ -302,7 +302,7 @@ def an_agent_restarts_without_its_token():
     b.stop()
     b.begin("--kubeconfig", str(HOME / "bootstrap.conf"), *cni_flags(b))
     wait_for("exec", lambda: in_pod("on-b", "hostname") == "on-b\n", 60, 1)
-    check(get("pod/on-b")["status"]["containerStatuses"][0]["restartCount"] == 0, "the pod was restarted")
+    assert get("pod/on-b")["status"]["containerStatuses"][0]["restartCount"] == 0, "the pod was restarted"
     time.sleep(30)
     print_memory("30 s after a restart")
 
@@ -318,7 +318,7 @@ def no_request_was_refused():
         and not any(text in event["responseStatus"]["message"] for text in harmless)
     }
     print(f"     {len(events)} requests")
-    check(events and not refused, "\n".join(refused))
+    assert events and not refused, "\n".join(refused)
 
 
 sys.exit(

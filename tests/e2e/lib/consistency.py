@@ -50,7 +50,7 @@ class Api:
 
     def expect(self, status, method, path, body=None, headers=()):
         got, document = self.request(method, path, body, headers)
-        check(got == status, f"{method} {path} at {self.name}: {got}, not {status}: {document}")
+        assert got == status, f"{method} {path} at {self.name}: {got}, not {status}: {document}"
         return document
 
 
@@ -99,7 +99,7 @@ class Checks:
             second.expect(200, "GET", one)
             first.expect(200, "PATCH", one, {"data": {"v": "new"}})
             second.expect(200, "PATCH", one, {"data": {"v": "old"}})
-            check(first.expect(200, "GET", one)["data"] == {"v": "old"}, "an acknowledged patch was dropped")
+            assert first.expect(200, "GET", one)["data"] == {"v": "old"}, "an acknowledged patch was dropped"
             second.expect(200, "PUT", one, first.expect(200, "PATCH", one, {"data": {"v": "newer"}}))
             first.expect(201, "POST", MAPS, named(f"d{i}"))
             second.expect(200, "DELETE", f"{MAPS}/d{i}")
@@ -142,7 +142,7 @@ class Checks:
             second.expect(403, "POST", space + "/secrets", named("s"))
             first.expect(200, "DELETE", space)
             status, document = second.request("POST", space + "/configmaps", named("late"))
-            check(status in (403, 404), f"an object was created in a deleted namespace: {status} {document}")
+            assert status in (403, 404), f"an object was created in a deleted namespace: {status} {document}"
 
     def quotas_and_budgets_hold(self):
         first = Api(self.leader())
@@ -154,9 +154,9 @@ class Checks:
             if i == 0:  # without it, the pods would be garbage collected
                 first.expect(201, "POST", "/api/v1/nodes", named("absent"))
             statuses = self.at_once([(space + "/pods", pod(f"p{n}")) for n in range(24)])
-            check(statuses == [201] * 5 + [403] * 19, f"a quota of 5: {statuses}")
+            assert statuses == [201] * 5 + [403] * 19, f"a quota of 5: {statuses}"
             names = [p["metadata"]["name"] for p in first.expect(200, "GET", space + "/pods")["items"]]
-            check(len(names) == 5, f"pods: {names}")
+            assert len(names) == 5, f"pods: {names}"
             for name in names:
                 first.expect(
                     200,
@@ -170,9 +170,9 @@ class Checks:
                 lambda: first.expect(200, "GET", budgets + "/b")["status"]["disruptionsAllowed"] == 1,
             )
             statuses = self.at_once([(f"{space}/pods/{name}/eviction", named(name)) for name in names[:3]])
-            check(statuses == [201, 429, 429], f"a disruption budget of 1: {statuses}")
+            assert statuses == [201, 429, 429], f"a disruption budget of 1: {statuses}"
             pods = first.expect(200, "GET", space + "/pods")["items"]
-            check(sum("deletionTimestamp" in p["metadata"] for p in pods) == 1, "a refused eviction deleted its pod")
+            assert sum("deletionTimestamp" in p["metadata"] for p in pods) == 1, "a refused eviction deleted its pod"
 
     def one_definition_gets_a_kind(self):
         first, path = Api(self.leader()), "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
@@ -190,9 +190,9 @@ class Checks:
 
         for i in range(ROUNDS):
             rivals = [definition(f"g{i}.example.com", plural) for plural in ("a", "b", "c")]
-            check(self.at_once([(path, rival) for rival in rivals]) == [201] * 3, "a definition was refused")
+            assert self.at_once([(path, rival) for rival in rivals]) == [201] * 3, "a definition was refused"
             statuses = [wait_for("a status", lambda: established(r["metadata"]["name"])) for r in rivals]
-            check(sorted(statuses) == ["False", "False", "True"], f"established: {statuses}")
+            assert sorted(statuses) == ["False", "False", "True"], f"established: {statuses}"
 
     def a_cut_off_server_refuses_reads(self):
         leader, follower = self.leader_and_follower()
@@ -238,7 +238,7 @@ class Checks:
                 local = pool.submit(second.expect, 200, "GET", f"{MAPS}/c0", None, stale)
                 list(pool.map(lambda r: Api(follower, r[0]).expect(503, "GET", r[1], None, r[2]), refused))
                 local.result()
-            check(second.response.headers["Skiff-Stale"] == "true", "the local copy is not marked")
+            assert second.response.headers["Skiff-Stale"] == "true", "the local copy is not marked"
             second.expect(200, "GET", MAPS + "?resourceVersion=0")
         finally:
             run(*within, "delete", "table", "ip", "cut")
@@ -292,4 +292,4 @@ class Checks:
             if event["object"]["metadata"]["name"] == "marker":
                 break
             created += event["type"] == "ADDED"
-        check(created == count, f"{created} pods were created for {count} replicas")
+        assert created == count, f"{created} pods were created for {count} replicas"

@@ -92,7 +92,7 @@ def check_views(node, recording, select, ignored=()):
     recorded, pods, views = container_view.load_recording(recording)
     here = container_view.describe_host()
     cases = select(list(zip(pods, views)))
-    check(cases, "no pod was selected")
+    assert cases, "no pod was selected"
     differences = collections.defaultdict(list)
     for (pod, theirs), output in zip(cases, container_view.observe([pod for pod, _ in cases], node.data)):
         ours = container_view.parse_view(output, pod)
@@ -102,4 +102,4 @@ def check_views(node, recording, select, ignored=()):
                 differences[key, theirs.get(key), ours.get(key)].append(pod["metadata"]["name"])
     for (key, theirs, ours), names in sorted(differences.items(), key=str):
         print(f"{key}: containerd {theirs!r}, skiff {ours!r} ({len(names)} pods, such as {names[0]})")
-    check(not differences, f"{len(differences)} differences in {len(cases)} pods")
+    assert not differences, f"{len(differences)} differences in {len(cases)} pods"

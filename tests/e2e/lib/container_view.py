@@ -195,7 +195,7 @@ def write_images(scratch):
     program = scratch / "probe"
     source = pathlib.Path(__file__).with_name("container_probe.c")
     built = subprocess.run(["gcc", "-static", "-o", program, source], capture_output=True, text=True)
-    check(built.returncode == 0, built.stderr)
+    assert built.returncode == 0, built.stderr
     files = layer(
         entry("probe", program.read_bytes(), mode=0o755),
         *(directory(name) for name in ("etc", "srv", "v")),
@@ -229,7 +229,7 @@ def request(method, path, body=None, port=6443):
 
 def create(kind, document, prefix="/api/v1/namespaces/default"):
     status, text = request("POST", f"{prefix}/{kind}", document)
-    check(status == 201, f"failed to create {document}: {text}")
+    assert status == 201, f"failed to create {document}: {text}"
 
 
 def describe_host():
@@ -277,7 +277,7 @@ def observe_limits(pod):
         return limits
     wanted = json.loads(pod["metadata"]["annotations"]["resize"])
     code, text = request("PATCH", f"{path}/resize", {"spec": {"containers": [{"name": "main", "resources": wanted}]}})
-    check(code == 200, text)
+    assert code == 200, text
     wait_for("the resize", lambda: wanted["limits"].items() <= status()["resources"]["limits"].items(), 90, 0.3)
     return limits + cgroup_limits(container_id, "resized")
 

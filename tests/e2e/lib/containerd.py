@@ -40,7 +40,7 @@ class Containerd:
             errors="replace",
             timeout=120,
         )
-        check(not ok or done.returncode == 0, f"ctr {args}: {done.stderr}")
+        assert not ok or done.returncode == 0, f"ctr {args}: {done.stderr}"
         return done
 
     def run(self, archive, image, snapshotter):

@@ -15,8 +15,8 @@ if _PROGRAMS not in os.environ["PATH"]:
 
 def mount_over_host():
     """Makes the packages appear installed in /usr and /etc, for programs that use absolute paths. Changes to both directories stay
-    in memory. Call after harness.enter_namespace()."""
-    assert "SKIFF_E2E_NETNS" in os.environ, "not in a test's mount namespace"
+    in memory. Call in a sandbox."""
+    assert "SKIFF_E2E_SANDBOX" in os.environ, "not in a sandbox"
     with tempfile.TemporaryDirectory(prefix="skiff-overlay-") as scratch:
         subprocess.run(["mount", "-t", "tmpfs", "tmpfs", scratch], check=True)
         for name in ("etc", "usr"):

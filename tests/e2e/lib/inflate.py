@@ -435,7 +435,7 @@ class Inflater:
         else:
             target = path
             status, response = self.send("POST", kind.collection, body)
-        check(status < 500, f"status {status}: {response[:300]}")
+        assert status < 500, f"status {status}: {response[:300]}"
         if status < 300:
             self.settle(1)
             self.send("PATCH", target + "?fieldManager=other&force=true", body, "application/apply-patch+yaml")
@@ -461,7 +461,7 @@ class Inflater:
                 status = self.exercise(case, number)
                 with open(self.cluster.log_file, "rb") as log:
                     log.seek(log_offset)
-                    check(b"unexpected exception" not in log.read(), "an exception was logged")
+                    assert b"unexpected exception" not in log.read(), "an exception was logged"
             except (Failure, OSError, http.client.HTTPException) as problem:
                 status = f"{problem}; log: {self.cluster.tail(3)[-600:]}"
             report(case, status, self.prober.longest)

@@ -45,9 +45,9 @@ def go(program, module=SOURCES / "go"):
     if found is None or tuple(map(int, found.groups())) < tuple(map(int, wanted.groups())):
         raise Missing(f"needs Go {wanted[1]}.{wanted[2]}, here is {found[0] if found else 'an unknown one'}")
     code, output = run(["go", "mod", "download"], cwd=module, env=env)
-    harness.check(code == 0, "failed to download the libraries: " + output)
+    assert code == 0, "failed to download the libraries: " + output
     code, output = run(["go", "build", *FAST_GO_BUILD, "-o", str(target), "./" + program], cwd=module, env=env)
-    harness.check(code == 0, "go build: " + output)
+    assert code == 0, "go build: " + output
     return [str(target)]
 
 
@@ -62,7 +62,7 @@ def virtual_environment(name, finish=lambda home: None):
         if code != 0:
             raise Missing("needs python3-venv: " + output)
         code, output = run([str(home / "bin" / "pip"), "install", "--quiet", "-r", str(requirements)])
-        harness.check(code == 0, "failed to download the client: " + output)
+        assert code == 0, "failed to download the client: " + output
         finish(home)
         shutil.copy(requirements, installed)
     return home
@@ -78,7 +78,7 @@ def ansible():
     def add_collection(home):
         # Installing all of this package's collections would take minutes.
         code, output = run([str(home / "bin" / "pip"), "download", "--quiet", "--no-deps", "--dest", home, ANSIBLE])
-        harness.check(code == 0, "failed to download the collection: " + output)
+        assert code == 0, "failed to download the collection: " + output
         [wheel] = home.glob("ansible-*.whl")
         with zipfile.ZipFile(wheel) as archive:
             names = [name for name in archive.namelist() if name.startswith("ansible_collections/kubernetes/core/")]
@@ -99,7 +99,7 @@ def javascript(_):
             shutil.copy(file, home)
         if not (home / "node_modules" / "@kubernetes").exists():
             code, output = run(["npm", "install", "--silent", "--no-audit", "--no-fund", "--no-package-lock"], cwd=home)
-            harness.check(code == 0, "failed to download the client: " + output)
+            assert code == 0, "failed to download the client: " + output
     if not (home / "node_modules" / "@kubernetes").exists():
         raise Missing("see above")
     return command
@@ -128,10 +128,10 @@ def java(client):
                 ],
                 cwd=home,
             )
-            harness.check(code == 0, "failed to download the client: " + output)
+            assert code == 0, "failed to download the client: " + output
             shutil.copy(pom, installed)
         code, output = run(["javac", "-proc:none", "-cp", classes, "-d", str(home), str(sources / "Main.java")])
-        harness.check(code == 0, "javac: " + output)
+        assert code == 0, "javac: " + output
     if not (home / "Main.class").exists():
         raise Missing("see above")
     return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classes, "Main"]

@@ -123,7 +123,7 @@ class ShellUser:
             stdin=subprocess.DEVNULL,
             **more,
         )
-        check(done.returncode == 0, f"{text}\n--- output\n{done.stdout}{done.stderr}")
+        assert done.returncode == 0, f"{text}\n--- output\n{done.stdout}{done.stderr}"
         return done.stdout
 
     def tail(self, lines=40):
@@ -178,7 +178,7 @@ class Machine(ShellUser):
             stdout=subprocess.PIPE,
             text=True,
         )
-        check(self.holder.stdout.readline() == "ready\n", f"{name} failed to boot")
+        assert self.holder.stdout.readline() == "ready\n", f"{name} failed to boot"
         self.prefix = ["nsenter", "-t", str(self.holder.pid), "-m", "-n", "-u", f"--wd={self.home}"]
 
     def shims(self):
@@ -229,7 +229,7 @@ def marked(document):
 def blocks(document, user):
     """Returns the document's code blocks for this user."""
     mine = [block for users, block in marked(document) if user in users]
-    check(mine, f"{document} has nothing for {user} to run")
+    assert mine, f"{document} has nothing for {user} to run"
     typed.add((document, user))
     return mine
 

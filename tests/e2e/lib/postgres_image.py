@@ -71,10 +71,10 @@ def fetch_postgres():
         if shutil.which(tool) is None:
             harness.skip(f"needs {tool}, to get PostgreSQL from")
     names = packages()
-    harness.check(names, "failed to find the package postgresql; run apt-get update")
+    assert names, "failed to find the package postgresql; run apt-get update"
     with tempfile.TemporaryDirectory() as tmp:
         done = subprocess.run(["apt-get", "-qq", "download"] + names, cwd=tmp, capture_output=True, text=True)
-        harness.check(done.returncode == 0, "failed to download PostgreSQL: " + done.stderr.strip()[-200:])
+        assert done.returncode == 0, "failed to download PostgreSQL: " + done.stderr.strip()[-200:]
         root = pathlib.Path(tmp, "root")
         for package in pathlib.Path(tmp).glob("*.deb"):
             subprocess.run(["dpkg-deb", "-x", str(package), str(root)], check=True)

@@ -87,7 +87,7 @@ class PrivateCgroups:
             os.makedirs(f"{parent}/{self.group}/test.scope")
             pathlib.Path(f"{parent}/{self.group}/cgroup.procs").write_text("0")
             sh(f"umount --lazy {HOME}/cgroup")
-        check(libc.unshare(CLONE_NEWCGROUP) == 0, "unshare")
+        assert libc.unshare(CLONE_NEWCGROUP) == 0, "unshare"
         sh("mount -t tmpfs tmpfs /sys/fs/cgroup")
         self.hierarchies = {
             "/sys/fs/cgroup/" + (controllers.removeprefix("name=") or "unified"): controllers

@@ -22,7 +22,7 @@ def make(binary, directory, *flags, **environment):
 def package(binary, directory):
     """Returns the checksums. No test may depend on whether Debian has updated a library today."""
     done = make(binary, directory, "--allow-outdated")
-    check(done.returncode == 0, done.stderr)
+    assert done.returncode == 0, done.stderr
     return done.stdout
 
 
@@ -42,4 +42,4 @@ def sign(directory, *arguments, **environment):
         [checkout / "dev", "sign", *arguments], env={**os.environ, **environment}, capture_output=True, text=True
     )
     shutil.rmtree(checkout)
-    check(done.returncode == 0, done.stdout + done.stderr)
+    assert done.returncode == 0, done.stdout + done.stderr

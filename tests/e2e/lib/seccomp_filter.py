@@ -12,7 +12,7 @@ ALLOW, FAIL = 0x7FFF0000, 0x50000
 def load_filter(*instructions):
     program = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *one) for one in instructions))
     description = struct.pack("HP", len(instructions), ctypes.addressof(program))
-    check(ctypes.CDLL(None).prctl(22, 2, description) == 0, "PR_SET_SECCOMP")
+    assert ctypes.CDLL(None).prctl(22, 2, description) == 0, "PR_SET_SECCOMP"
 
 
 def hide_calls_after_linux_5_4():

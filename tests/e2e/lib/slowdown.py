@@ -1,6 +1,6 @@
 """Multiplies the tests' timeouts by SKIFF_E2E_SLOWDOWN, for sanitizer builds and overloaded machines.
 
-harness.wait_for() applies FACTOR itself. Importing this module applies it to all subprocess and socket timeouts."""
+wait_for() applies FACTOR itself. Importing this module applies it to all subprocess and socket timeouts."""
 import os
 import re
 import socket

@@ -53,7 +53,7 @@ class SystemdMachine(Machine):
             stdout=subprocess.PIPE,
             text=True,
         )
-        check(self.holder.stdout.readline() == "ready\n", f"{name} failed to boot")
+        assert self.holder.stdout.readline() == "ready\n", f"{name} failed to boot"
         (self.systemd,) = harness.children_of(self.holder.pid)
         self.prefix = ["nsenter", "-t", str(self.systemd), "-m", "-n", "-u", "-p", "-C", f"--wd={self.home}"]
         wait_for("systemd", lambda: self.shell("systemctl show -p Version || true"), 60)

@@ -135,11 +135,9 @@ class Machine:
     def read_result(self, seconds=600):
         text, end = b"", time.monotonic() + seconds
         while not (done := re.search(rb"done (\d+)\r?\n$", text)):
-            check(
-                select.select([self.shell], [], [], max(0, end - time.monotonic()))[0], f"the guest timed out: {text}"
-            )
+            assert select.select([self.shell], [], [], max(0, end - time.monotonic()))[0], f"the guest timed out: {text}"
             text += (more := self.shell.recv(65536))
-            check(more, f"the guest stopped: {text}")
+            assert more, f"the guest stopped: {text}"
         return int(done[1]), text[: done.start()].decode(errors="replace").replace("\r", "")
 
     def run(self, script, ok=True):
@@ -147,7 +145,7 @@ class Machine:
         encoded = base64.b64encode((self.environment + script).encode()).decode()
         self.shell.sendall(f'sh -ec "$(echo {encoded} | base64 -d)" </dev/null 2>&1; echo "done $?"\n'.encode())
         status, text = self.read_result()
-        check(not ok or status == 0, f"{script}: {text}")
+        assert not ok or status == 0, f"{script}: {text}"
         return text if status == 0 else None
 
     def until(self, script):

@@ -134,7 +134,7 @@ def create(manifest):
 
 def expect(script, expected):
     seen = machine.run(script)
-    check(seen.split() == expected.split(), f"{script}: {seen}")
+    assert seen.split() == expected.split(), f"{script}: {seen}"
 
 
 def start_server():
@@ -153,7 +153,7 @@ def the_node_describes_the_machine():
     start_server()
     machine.until("skiff kubectl get node box | grep -w Ready")
     status = json.loads(machine.run("skiff kubectl get node box -o json"))["status"]
-    check(status["nodeInfo"]["architecture"] == machine.guest.architecture, status)
+    assert status["nodeInfo"]["architecture"] == machine.guest.architecture, status
     expect("grep MemTotal /proc/meminfo", f"MemTotal: {kibibytes(status['capacity']['memory'])} kB")
     sizes = [kibibytes(name.split("-")[1]) for name in status["capacity"] if name.startswith("hugepages-")]
     expect("ls /sys/kernel/mm/hugepages | cat", " ".join(sorted(f"hugepages-{size}kB" for size in sizes)))
@@ -186,7 +186,7 @@ def limits_are_enforced_and_usage_is_reported():
     machine.until("skiff kubectl top pod box | grep Mi")
     metrics = machine.run("skiff kubectl get --raw /metrics | grep ^process_")
     resident = int(machine.run("grep VmRSS /proc/$(cat /pid)/status").split()[1]) << 10
-    check(0.5 < harness.metric_value(metrics, "process_resident_memory_bytes") / resident < 2, f"{resident}: {metrics}")
+    assert 0.5 < harness.metric_value(metrics, "process_resident_memory_bytes") / resident < 2, f"{resident}: {metrics}"
     machine.run("skiff kubectl delete pod large plain")
 
 

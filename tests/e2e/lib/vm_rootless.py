@@ -33,7 +33,7 @@ def a_cluster_starts_in_a_delegated_scope():
     )
     machine.until("test -S /run/user/60000/bus")
     output = machine.run(f"cd /; {AS_USER} up")
-    check("Rootless mode" not in output, output)
+    assert "Rootless mode" not in output, output
     machine.run(f"{AS_USER} check | grep 'ok *cgroups'; {AS_USER} image import /var/lib/skiff/dev/box.tar")
 
 

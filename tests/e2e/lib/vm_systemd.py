@@ -125,7 +125,7 @@ class Machine(vm.Machine):
         self.shell.sendall(f"systemctl {command}\n".encode())
         self.process.wait(600)
         self.shell.close()
-        check("Waiting for process" not in harness.text_of(self.home / "console"), "systemd waited for a process")
+        assert "Waiting for process" not in harness.text_of(self.home / "console"), "systemd waited for a process"
 
 
 machine = None
@@ -168,7 +168,7 @@ def certificates_and_cron_jobs_follow_clock_steps():
     machine.run("date -s @2000")
     machine.until(READY)
     machine.run(f"date -s @{int(time.time())}")
-    check(machine.run("systemctl show -p MainPID skiff") == process, "skiff was restarted")
+    assert machine.run("systemctl show -p MainPID skiff") == process, "skiff was restarted"
 
 
 def systemd_keeps_restarting():
@@ -191,14 +191,14 @@ def pod_events(expected):
     yield
     pod_has_started((before + expected).count("start"))
     the_pod_runs()
-    check((after := machine.run(f"cat {TRACE}")) == before + expected, after)
+    assert (after := machine.run(f"cat {TRACE}")) == before + expected, after
 
 
 def a_package_upgrade_keeps_pods():
     process = machine.run("systemctl show -p MainPID skiff")
     with pod_events(""):
         machine.run(f"dpkg --admindir /tmp/dpkg -i {machine.home}/package/skiff_*.deb")
-    check(machine.run("systemctl show -p MainPID skiff") != process, "skiff was not restarted")
+    assert machine.run("systemctl show -p MainPID skiff") != process, "skiff was not restarted"
 
 
 def a_failed_package_upgrade_is_rolled_back():
@@ -218,7 +218,7 @@ def the_oom_killer_spares_the_service_but_not_its_containers():
         """cat /proc/$(systemctl show -p MainPID --value skiff)/oom_score_adj
         skiff kubectl exec bare -- cat /proc/1/oom_score_adj /proc/self/oom_score_adj"""
     )
-    check(scores == "-999\n1000\n1000\n", scores)
+    assert scores == "-999\n1000\n1000\n", scores
 
 
 def limits_are_set_and_enforced():
@@ -241,7 +241,7 @@ def limits_are_set_and_enforced():
     seen = machine.run(
         "skiff kubectl exec idle -- sh -c 'cd /sys/fs/cgroup; cat cpu.max cpu.weight memory.max /proc/1/oom_score_adj'"
     )
-    check(seen == "50000 100000\n59\n33554432\n-997\n", seen)
+    assert seen == "50000 100000\n59\n33554432\n-997\n", seen
     machine.until("skiff kubectl top pod idle | grep Mi")
     machine.run("skiff kubectl delete pod large idle --now")
 
@@ -258,7 +258,7 @@ def a_reboot_is_graceful():
 
 def a_shutdown_is_graceful_and_the_clock_may_be_lost():
     restart_gracefully("poweroff", clock="2000-01-01")
-    check(int(machine.run("date +%s")) < time.time() - 86400, "the guest has the right time")
+    assert int(machine.run("date +%s")) < time.time() - 86400, "the guest has the right time"
     machine.run(f"date -s @{int(time.time())}")
     the_pod_runs()
 
@@ -421,14 +421,14 @@ def the_oom_killer_spares_both_services_but_not_their_containers():
         f"""for unit in skiff {CONTROL_PLANE}; do cat /proc/$(systemctl show -p MainPID --value $unit)/oom_score_adj; done
         skiff kubectl exec plain -- cat /proc/1/oom_score_adj"""
     )
-    check(scores == "-999\n-999\n1000\n", scores)
+    assert scores == "-999\n-999\n1000\n", scores
 
 
 def the_control_plane_cannot_reach_the_host():
     """Runs a shell in a copy of the control plane's unit, and as its user."""
     status = machine.run(f"cat /proc/$(systemctl show -p MainPID --value {CONTROL_PLANE})/status")
     for expected in "CapBnd:\t0000000000000000", "NoNewPrivs:\t1", "Seccomp:\t2":
-        check(expected in status and "Uid:\t0" not in status, status)
+        assert expected in status and "Uid:\t0" not in status, status
     attempts = {**ATTEMPTS, "read its own key": f"cat /var/lib/{CONTROL_PLANE}/pki/ca.key"}
     script = "".join(f'({command}) >/dev/null 2>&1 && echo "{what}"\n' for what, command in attempts.items())
     machine.run(
@@ -440,9 +440,9 @@ def the_control_plane_cannot_reach_the_host():
         systemctl daemon-reload; systemctl start attempts"""
     )
     reached = machine.run("cat /tmp/reached").splitlines()
-    check(reached == ["read its own key"], f"the control plane can {reached}")
+    assert reached == ["read its own key"], f"the control plane can {reached}"
     as_root = machine.run("sh /etc/attempts.sh").splitlines()
-    check(as_root == list(attempts), f"root can only {as_root}")
+    assert as_root == list(attempts), f"root can only {as_root}"
 
 
 def a_hardened_installation_is_upgraded_and_rolled_back():
@@ -460,7 +460,7 @@ def a_hardened_installation_is_upgraded_and_rolled_back():
         for unit in skiff {CONTROL_PLANE}; do cmp /tmp/new /proc/$(systemctl show -p MainPID --value $unit)/exe; done"""
     )
     machine.until("skiff kubectl exec plain -- true")
-    check(machine.run(container) == before, "the pod was restarted")
+    assert machine.run(container) == before, "the pod was restarted"
 
 
 def a_hardened_control_plane_is_restored():
@@ -484,7 +484,7 @@ def a_hardened_installation_starts_at_boot_and_is_removed():
         find /etc /usr/local/bin /var/lib /var/lib/private /var/lib/skiff/ /etc/systemd/system/multi-user.target.wants \\
             /etc/systemd/system -mindepth 1 -maxdepth 1 -path '*skiff*' | sort; pgrep skiff || true"""
     )
-    check(left == "/etc/skiff.yaml.d\n/var/lib/skiff\n", left)
+    assert left == "/etc/skiff.yaml.d\n/var/lib/skiff\n", left
 
 
 HARDENED_STEPS = [

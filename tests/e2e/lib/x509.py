@@ -16,7 +16,7 @@ NEW_KEY = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
 
 def openssl(*args):
     done = subprocess.run(["openssl", *map(str, args)], capture_output=True, text=True)
-    check(done.returncode == 0, f"openssl {args}: {done.stderr}")
+    assert done.returncode == 0, f"openssl {args}: {done.stderr}"
     return done.stdout
 
 
@@ -97,5 +97,5 @@ class Caller:
     def expect(self, status, method, path, body=None, **where):
         """Checks the status and returns the response, parsed if it is a JSON object."""
         got, text = self.send(method, path, body, **where)
-        check(got == status, f"{method} {path}: want {status}, got {got} {text[:400]}")
+        assert got == status, f"{method} {path}: want {status}, got {got} {text[:400]}"
         return json.loads(text) if text.startswith("{") else text

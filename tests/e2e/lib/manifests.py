@@ -1,0 +1,38 @@
+"""API objects that many tests create."""
+BUSYBOX = "local/busybox:1"  # Server.start_node() imports it
+PORT = 8080
+RBAC = "rbac.authorization.k8s.io"
+
+
+def manifest(kind, name, api_version="v1", metadata=None, **fields):
+    return {"apiVersion": api_version, "kind": kind, "metadata": {"name": name, **(metadata or {})}, **fields}
+
+
+def busybox_pod(name, script="sleep 1000", container=None, metadata=None, **spec):
+    """A pod that runs `script` in the container "box", with further fields of the container, the metadata and the spec."""
+    box = {"name": "box", "image": BUSYBOX, "command": ["sh", "-c", script], **(container or {})}
+    spec = {"terminationGracePeriodSeconds": 0, "containers": [box], **spec}
+    return manifest("Pod", name, metadata=metadata, spec=spec)
+
+
+def deployment(name, image="skiff/demo", replicas=1, container=None, **spec):
+    """Its pods have the label app=NAME."""
+    spec = {"containers": [{"name": "main", "image": image, **(container or {})}], **spec}
+    template = {"metadata": {"labels": {"app": name}}, "spec": spec}
+    spec = {"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "template": template}
+    return manifest("Deployment", name, "apps/v1", {"labels": {"app": name}}, spec=spec)
+
+
+def service(name, app, ports, **spec):
+    ports = [{"targetPort": PORT, **port} for port in ports]
+    return manifest("Service", name, spec={"selector": {"app": app}, "ports": ports, **spec})
+
+
+def network_policy(name, app, **spec):
+    spec = {"podSelector": {"matchLabels": {"app": app}}, **spec}
+    return manifest("NetworkPolicy", name, "networking.k8s.io/v1", spec=spec)
+
+
+def binding(name, role, user, kind="ClusterRoleBinding", role_kind="ClusterRole"):
+    role = {"apiGroup": RBAC, "kind": role_kind, "name": role}
+    return manifest(kind, name, RBAC + "/v1", roleRef=role, subjects=[{"kind": "User", "name": user}])

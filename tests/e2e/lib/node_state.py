@@ -1,0 +1,90 @@
+"""The processes, cgroups and mounts of a node. `state` is its runtime directory."""
+import contextlib
+import hashlib
+import os
+import pathlib
+import signal
+
+import sandbox
+from common import run, text_of, wait_for
+
+
+def state_dir(data):
+    """Returns the runtime directory of the server with this data directory."""
+    return "/run/skiff-" + hashlib.sha256(str(data).encode()).hexdigest()[:8]
+
+
+def group_name(state):
+    """Returns the cgroup name of the server with this state directory."""
+    value = 2166136261
+    for c in str(state).encode():
+        value = (value ^ c) * 16777619 % 2**32
+    return f"skiff-{value:08x}"
+
+
+def shims_of(state):
+    """Pids of the shims of the server with this state directory."""
+    found = []
+    for entry in pathlib.Path("/proc").iterdir():
+        if not entry.name.isdigit():
+            continue
+        try:
+            args = (entry / "cmdline").read_bytes().split(b"\0")
+        except OSError:
+            continue
+        if len(args) > 2 and args[1] == b"shim" and args[2].startswith(state.encode()):
+            found.append(int(entry.name))
+    return found
+
+
+def process_with(*args):
+    """The ID of the process with exactly these arguments, or None."""
+    wanted = "".join(word + "\0" for word in args).encode()
+    for path in pathlib.Path("/proc").glob("[0-9]*/cmdline"):
+        try:
+            if path.read_bytes() == wanted:
+                return int(path.parent.name)
+        except OSError:
+            pass
+    return None
+
+
+def children_of(pid):
+    return [int(child) for child in run("pgrep", "-P", pid, ok=False).stdout.split()]
+
+
+def count_groups(pattern):
+    """Counts the cgroups whose path matches."""
+    v1 = sandbox.host_cgroups / "pids"
+    return sum(group.is_dir() for group in (v1 if v1.exists() else sandbox.host_cgroups).glob(pattern))
+
+
+def pod_groups(state):
+    """Counts the pod cgroups of the server with this state directory."""
+    return count_groups(f"{group_name(state)}/kubepods/**/pod*")
+
+
+def end_pods(state):
+    """Kills a node's shims and containers, as a power cut would."""
+    pids = [pid for shim in shims_of(state) for pid in (*children_of(shim), shim)]
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+    wait_for("the end of the pods", lambda: not any(text_of(f"/proc/{pid}/cmdline") for pid in pids))
+
+
+def network_namespaces(state):
+    """The pinned network namespaces of the server with this state directory."""
+    return list(pathlib.Path("/run/netns").glob(f"cni-{group_name(state).removeprefix('skiff-')}-*"))
+
+
+def remove_network_namespaces(state):
+    for pin in network_namespaces(state):
+        run("umount", "-l", pin, ok=False)
+        pin.unlink(missing_ok=True)
+
+
+def unmount_below(*directories):
+    for line in reversed(text_of("/proc/mounts").splitlines()):
+        if line.split()[1].startswith(tuple(map(str, directories))):
+            sandbox.libc.umount2(line.split()[1].encode(), sandbox.MNT_DETACH)

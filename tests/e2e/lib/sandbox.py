@@ -1,0 +1,164 @@
+"""Runs a test in network, mount and PID namespaces of its own. The only link is lo, so no packet can leave the machine.
+
+/run, /var/log and the temporary directory are private too. When the test's process ends, so do all its processes, links,
+mounts and temporary files. Only cgroups are shared with the host, and need remove_cgroup_later()."""
+import atexit
+import contextlib
+import ctypes
+import os
+import pathlib
+import shutil
+import signal
+import sys
+import tempfile
+
+from common import IN_VM, run
+
+CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWPID, CLONE_NEWNET = 0x20000, 0x10000000, 0x20000000, 0x40000000
+MS_BIND, MS_REC, MS_SLAVE, MNT_DETACH, PR_SET_PDEATHSIG = 0x1000, 0x4000, 0x80000, 2, 1
+libc = ctypes.CDLL(None, use_errno=True)
+
+cleanup = contextlib.ExitStack()  # closed after the last test of the sandbox; an exception fails that test
+logs = []  # paths, or functions that return text; a failed test shows the end of each
+name = None  # unique on this machine, unlike a PID in the sandbox
+host_cgroups = None  # a path to the host's /sys/fs/cgroup; the sandbox's own is empty
+_host_network = _cgroups = None
+_proxies = {key: value for key, value in os.environ.items() if key.lower().endswith("_proxy")}
+
+
+def call(function, *args):
+    """Calls a function of the C library, and raises OSError if it fails."""
+    if getattr(libc, function)(*(os.fsencode(a) if isinstance(a, (str, os.PathLike)) else a for a in args)) < 0:
+        raise OSError(ctypes.get_errno(), f"{function}{args}: {os.strerror(ctypes.get_errno())}")
+
+
+def directory():
+    """Returns a new temporary directory."""
+    return pathlib.Path(tempfile.mkdtemp(prefix=""))
+
+
+def remove_cgroup_later(path):
+    """Removes a cgroup and its descendants from every hierarchy, once all processes of the sandbox have ended."""
+    _cgroups.write(f"{path}\n".encode())
+
+
+@contextlib.contextmanager
+def in_network(descriptor):
+    """Moves the calling thread, and the processes that it starts, to a network namespace."""
+    with open("/proc/thread-self/ns/net") as own:
+        call("setns", descriptor, CLONE_NEWNET)
+        try:
+            yield
+        finally:
+            call("setns", own.fileno(), CLONE_NEWNET)
+
+
+@contextlib.contextmanager
+def online():
+    """Uses the host's network, to download tools. Never start skiff in it."""
+    missing = _proxies.keys() - os.environ.keys()
+    os.environ.update({key: _proxies[key] for key in missing})
+    try:
+        with in_network(_host_network) if _host_network else contextlib.nullcontext():
+            yield
+    finally:
+        for key in missing:
+            del os.environ[key]
+
+
+def _mount_disk(place):
+    """A sparse file system of a fixed size, because the kubelet acts on the share of its disk that is free."""
+    if IN_VM or not os.access("/dev/loop-control", os.W_OK):
+        return
+    image = place / "disk"
+    run("mkfs.ext4", "-q", "-O", "^has_journal,^resize_inode,sparse_super2", "-E", "lazy_itable_init", image, "32G")
+    with open(image, "r+") as file:
+        image.unlink()
+        source = f"/proc/self/fd/{file.fileno()}"
+        run("mount", "-c", "-t", "ext4", "-o", "loop,nobarrier,noinit_itable", source, place, pass_fds=[file.fileno()])
+
+
+def _set_up(scratch):
+    call("mount", None, "/", None, MS_REC | MS_SLAVE, None)
+    call("mount", "proc", "/proc", "proc", 0, None)
+    libc.umount2(b"/sys", MNT_DETACH)  # a user namespace can only cover it
+    call("mount", "sysfs", "/sys", "sysfs", 0, None)
+    if IN_VM:  # for AppArmor
+        call("mount", "securityfs", "/sys/kernel/security", "securityfs", 0, None)
+    resolver = pathlib.Path("/etc/resolv.conf").resolve()
+    nameservers = resolver.read_text() if resolver.is_relative_to("/run") and resolver.exists() else None
+    call("mount", "tmpfs", "/run", "tmpfs", 0, "mode=755")
+    if nameservers:
+        resolver.parent.mkdir(parents=True, exist_ok=True)
+        resolver.write_text(nameservers)
+    _mount_disk(scratch)
+    scratch.chmod(0o1777)
+    (scratch / "log").mkdir()
+    call("mount", scratch / "log", "/var/log", None, MS_BIND, None)
+    run("ip", "link", "set", "lo", "up")
+    os.dup2(os.open(os.devnull, os.O_RDONLY), 0)  # on a terminal, commands that delete data would ask
+    for key in _proxies:
+        del os.environ[key]
+    tempfile.tempdir = str(scratch)
+    os.environ["SKIFF_E2E_SANDBOX"] = name
+    # kubectl caches discovery by the server's address, and collects garbage several times while it starts.
+    os.environ.update(TMPDIR=str(scratch), KUBECACHEDIR=str(scratch / "kubectl"), GOGC="400")
+
+
+def _fork_and_wait(finish):
+    """Returns only in the child, which ends with its parent. The parent reaps, calls `finish`, and exits as the child did."""
+    child = os.fork()
+    if child == 0:
+        return call("prctl", PR_SET_PDEATHSIG, signal.SIGKILL)
+    try:
+        signal.signal(signal.SIGINT, signal.SIG_IGN)
+        signal.signal(signal.SIGTERM, lambda *_: os.kill(child, signal.SIGTERM))
+        while (ended := os.wait())[0] != child:
+            pass
+        finish()
+        os._exit(os.waitstatus_to_exitcode(ended[1]) & 0xFF)
+    finally:
+        os._exit(1)
+
+
+def _end_other_processes():
+    """The kernel would do that too, but without accounting for their CPU time."""
+    assert os.getpid() == 1
+    with contextlib.suppress(ProcessLookupError, ChildProcessError):
+        os.kill(-1, signal.SIGKILL)
+        while True:
+            os.wait()
+
+
+def _clean_host(scratch):
+    shutil.rmtree(scratch, ignore_errors=True)
+    _cgroups.seek(0)
+    root = pathlib.Path("/sys/fs/cgroup")
+    for path in set(_cgroups.read().decode().split()):
+        for hierarchy in [root] if (root / "cgroup.procs").exists() else root.iterdir():
+            for group, _, _ in os.walk(hierarchy / path, topdown=False):
+                with contextlib.suppress(OSError):  # another sandbox uses the same data directory
+                    os.rmdir(group)
+
+
+def enter():
+    """Returns in a new process inside a new sandbox; the calling process exits with it. The caller must have one thread."""
+    global name, host_cgroups, _host_network, _cgroups
+    sys.stdout.flush()
+    scratch = pathlib.Path(tempfile.mkdtemp(prefix="e2e-"))
+    name = "skiff-" + scratch.name
+    host_cgroups = pathlib.Path(f"/proc/1/fd/{os.open('/sys/fs/cgroup', os.O_RDONLY)}")
+    _host_network = os.open("/proc/self/ns/net", os.O_RDONLY)
+    _cgroups = tempfile.TemporaryFile(buffering=0)
+    if os.geteuid() != 0:
+        maps = {"setgroups": "deny", "uid_map": f"0 {os.geteuid()} 1", "gid_map": f"0 {os.getegid()} 1"}
+        call("unshare", CLONE_NEWUSER)
+        for file, text in maps.items():
+            pathlib.Path("/proc/self", file).write_text(text)
+    call("unshare", CLONE_NEWPID)
+    _fork_and_wait(lambda: _clean_host(scratch))
+    call("unshare", CLONE_NEWNS | CLONE_NEWNET)
+    _set_up(scratch)
+    _fork_and_wait(_end_other_processes)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    atexit.register(cleanup.close)

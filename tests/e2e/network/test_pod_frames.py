@@ -1,0 +1,195 @@
+"""A pod with raw sockets cannot reach other pods or the host past NetworkPolicies, and cannot redirect their traffic."""
+import contextlib
+import ipaddress
+import json
+import socket
+import struct
+import sys
+
+import harness
+from harness import check, wait_for
+from node_network import DUAL_STACK, Node, policy, service, sh
+
+harness.fetch_kubectl()
+harness.enter_namespace()
+node = Node(DUAL_STACK)
+pods = node.pods
+GATEWAY, GATEWAY6 = "10.42.0.1", "fd00:42::1"
+BROADCAST, ALL_NODES, LLDP = "ff:ff:ff:ff:ff:ff", "33:33:00:00:00:01", "01:80:c2:00:00:0e"
+IPV4, ARP, IPV6, ALL = 0x0800, 0x0806, 0x86DD, 3
+CANARY, OPEN_PORT, CLOSED_PORT = b"canary:", 7000, 7001
+
+
+def mac(text):
+    return bytes.fromhex(text.replace(":", ""))
+
+
+def ip(text):
+    return ipaddress.ip_address(text).packed
+
+
+def checksum(data):
+    total = sum(struct.unpack(f"!{(len(data) + 1) // 2}H", data + b"\0" * (len(data) % 2))) % 0xFFFF
+    return struct.pack("!H", 0xFFFF - total)
+
+
+def ipv6(source, destination, protocol, body, at):
+    pseudo = ip(source) + ip(destination) + struct.pack("!II", len(body), protocol)
+    body = body[:at] + checksum(pseudo + body) + body[at + 2 :]
+    return IPV6, struct.pack("!IHBB", 6 << 28, len(body), protocol, 255) + ip(source) + ip(destination) + body
+
+
+def udp(source, destination, text, port=CLOSED_PORT):
+    body = struct.pack("!HHHH", 9, port, 8 + len(text), 0) + text
+    if ":" in source:
+        return ipv6(source, destination, 17, body, 6)
+    header = struct.pack("!BBHIBBH", 0x45, 0, 20 + len(body), 0, 64, 17, 0) + ip(source) + ip(destination)
+    return IPV4, header[:10] + checksum(header) + header[12:] + body
+
+
+def tagged(packet, *tags):
+    for tag in reversed(tags):
+        packet = tag, struct.pack("!HH", 0, packet[0]) + packet[1]
+    return packet
+
+
+def arp(sender_mac, sender, target, padding=b""):
+    return ARP, struct.pack("!HHBBH", 1, IPV4, 6, 4, 1) + mac(sender_mac) + ip(sender) + bytes(6) + ip(target) + padding
+
+
+def link_local(space, link):
+    addresses = json.loads(space.sh(f"ip -j addr show {link}"))[0]["addr_info"]
+    return next(a["local"] for a in addresses if a["local"].startswith("fe80"))
+
+
+def gateway_mac():
+    return json.loads(sh("ip -j link show skiff0"))[0]["address"]
+
+
+def send(destination, packet, source=None):
+    with pods["attacker"].socket(socket.AF_PACKET, socket.SOCK_RAW) as raw:
+        raw.bind(("eth0", 0))
+        raw.send(mac(destination) + mac(source or pods["attacker"].mac) + struct.pack("!H", packet[0]) + packet[1])
+
+
+def received(receiver, last):
+    """Returns the canaries that arrive until the one that `last` sends, which is allowed."""
+    names = set()
+
+    def drained():
+        last()
+        with contextlib.suppress(BlockingIOError):
+            while True:
+                names.update(receiver.recv(2000, socket.MSG_DONTWAIT).split(CANARY)[1:])
+        return b"allowed" in names
+
+    wait_for("an allowed packet", drained)
+    return names - {b"allowed"}
+
+
+def start():
+    node.start()
+    allowed = [{"ports": [{"port": OPEN_PORT, "protocol": "UDP"}]}]
+    node.apply(
+        policy("victim", "victim", ingress=allowed),
+        policy("attacker", "attacker", policyTypes=["Egress"], egress=allowed),
+        service("web", "web", [{"port": 80}], clusterIP="10.43.9.1"),
+    )
+    node.run_pods(attacker="attacker", victim="victim", web="web")
+
+
+def ipv6_stays_routed():
+    """The host answers forwarded packets with redirects to a direct path, which is closed."""
+    client = pods["victim"]
+    for setting in "true", "sysctl -w net.ipv6.conf.eth0.accept_redirects=1":
+        client.sh(setting)
+        for attempt in range(5):
+            assert client.get(pods["web"].ip6, timeout=10) == "web", f"connection {attempt}: " + client.sh("ip -6 route show cache")
+
+
+def nothing_reaches_another_pod():
+    me, victim, gateway = pods["attacker"], pods["victim"], gateway_mac()
+    own_link, victim_link = link_local(me, "eth0"), link_local(victim, "eth0")
+    frames = {
+        "direct": lambda c: (victim.mac, udp(me.ip, victim.ip, c)),
+        "direct IPv6": lambda c: (victim.mac, udp(me.ip6, victim.ip6, c)),
+        "routed": lambda c: (gateway, udp(me.ip, victim.ip, c)),
+        "link-local": lambda c: (victim.mac, udp(own_link, victim_link, c)),
+        "unspecified source": lambda c: (victim.mac, udp("::", victim.ip6, c)),
+        "VLAN": lambda c: (victim.mac, tagged(udp(me.ip, victim.ip, c), 0x8100)),
+        "QinQ": lambda c: (victim.mac, tagged(udp(me.ip, victim.ip, c), 0x88A8, 0x8100)),
+        "spoofed in QinQ": lambda c: (gateway, tagged(udp(pods["web"].ip, victim.ip, c, OPEN_PORT), 0x8100, 0x8100)),
+        "broadcast": lambda c: (BROADCAST, udp(me.ip, "255.255.255.255", c)),
+        "multicast": lambda c: ("01:00:5e:00:00:01", udp(me.ip, "224.0.0.1", c)),
+        "IPv6 multicast": lambda c: (ALL_NODES, udp(own_link, "ff02::1", c)),
+        "unknown MAC": lambda c: ("02:00:00:00:00:99", udp(me.ip, victim.ip, c)),
+        "unknown type": lambda c: (victim.mac, (0x88B5, c)),
+        "ARP broadcast": lambda c: (BROADCAST, arp(me.mac, me.ip, victim.ip, c)),
+        "ARP unicast": lambda c: (victim.mac, arp(me.mac, me.ip, victim.ip, c)),
+        "neighbor solicitation": lambda c: (
+            ALL_NODES,
+            ipv6(me.ip6, "ff02::1", 58, b"\x87" + bytes(7) + ip(victim.ip6) + c, 2),
+        ),
+        "router advertisement": lambda c: (ALL_NODES, ipv6(own_link, "ff02::1", 58, b"\x86" + bytes(15) + c, 2)),
+    }
+    for bridge_netfilter in 0, 1:
+        sh(
+            f"sysctl -e -w net.bridge.bridge-nf-call-iptables={bridge_netfilter} net.bridge.bridge-nf-call-ip6tables={bridge_netfilter}"
+        )
+        with victim.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ALL)) as capture:
+            for name, frame in frames.items():
+                send(*frame(CANARY + name.encode()))
+            leaked = received(capture, lambda: send(gateway, udp(me.ip, victim.ip, CANARY + b"allowed", OPEN_PORT)))
+        assert not leaked, f"with br_netfilter={bridge_netfilter}, these arrived: {sorted(leaked)}"
+        wait_for(
+            "a Service", lambda: victim.get("10.43.9.1", 80) == "web" and pods["web"].get("10.43.9.1", 80) == "web"
+        )
+
+
+def nothing_spoofed_reaches_the_host():
+    me, other, gateway = pods["attacker"], pods["web"], gateway_mac()
+    with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as server:
+        server.bind(("::", OPEN_PORT))
+        for destination in gateway, BROADCAST, LLDP, "01:80:c2:00:00:03":
+            for packet in (
+                udp(other.ip, GATEWAY, CANARY + b"IPv4", OPEN_PORT),
+                udp(other.ip6, GATEWAY6, CANARY + b"IPv6", OPEN_PORT),
+                udp(link_local(me, "eth0"), "ff02::1", CANARY + b"link-local", OPEN_PORT),
+            ):
+                send(destination, packet)
+                send(destination, tagged(packet, 0x8100, 0x8100))
+        leaked = received(server, lambda: send(gateway, udp(me.ip, GATEWAY, CANARY + b"allowed", OPEN_PORT)))
+    assert not leaked, f"these arrived: {sorted(leaked)}"
+
+
+def traffic_cannot_be_redirected():
+    me, web, gateway = pods["attacker"], pods["web"], gateway_mac()
+    wait_for("the neighbor entries", lambda: node.host.get(web.ip) and node.host.get(web.ip6))
+    override = b"\x88\0\0\0\x20\0\0\0" + ip(web.ip6) + b"\2\1" + mac(me.mac)
+    with me.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ALL)) as capture, socket.socket(
+        socket.AF_INET6, socket.SOCK_DGRAM
+    ) as host:
+        for destination in gateway, BROADCAST, LLDP:
+            send(destination, udp(me.ip, GATEWAY, b"learn"), source=web.mac)
+            send(destination, arp(me.mac, web.ip, GATEWAY))
+            send(destination, tagged(arp(me.mac, web.ip, GATEWAY), 0x8100, 0x8100))
+            send(destination, ipv6(me.ip6, GATEWAY6, 58, override, 2))
+        for address in "::ffff:" + web.ip, web.ip6:
+            host.sendto(CANARY + address.encode(), (address, OPEN_PORT))
+        stolen = received(capture, lambda: host.sendto(CANARY + b"allowed", (me.ip6, OPEN_PORT)))
+    assert not stolen, f"the attacker received traffic for {sorted(stolen)}"
+
+
+sys.exit(
+    harness.run_steps(
+        "pod_frames",
+        [
+            start,
+            ipv6_stays_routed,
+            nothing_reaches_another_pod,
+            nothing_spoofed_reaches_the_host,
+            traffic_cannot_be_redirected,
+        ],
+        node,
+    )
+)
