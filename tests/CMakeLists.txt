@@ -12,20 +12,6 @@ endif()
 # Where ./dev unpacks the Debian packages that it does not install.
 set(debian_root ${CMAKE_SOURCE_DIR}/build/tools/debian)
 
-# skiff_assign_test_slots([WAITING_TEST...]): ./dev test gives ctest three slots for each CPU. Each test of the current
-# directory takes two of them, or one if it mostly waits. Instrumented builds run one test for each CPU instead.
-function(skiff_assign_test_slots)
-  if(CMAKE_BUILD_TYPE STREQUAL "Release")
-    get_directory_property(tests TESTS)
-    if(tests)
-      set_tests_properties(${tests} PROPERTIES PROCESSORS 2)
-    endif()
-    if(ARGN)
-      set_tests_properties(${ARGN} PROPERTIES PROCESSORS 1)
-    endif()
-  endif()
-endfunction()
-
 # skiff_test_sources(TARGET SOURCE...): compiles the sources as one translation unit, because most of the time for a test
 # file goes to headers and templates that the other files use too.
 function(skiff_test_sources target)
@@ -97,11 +83,8 @@ foreach(module IN LISTS modules)
   add_test(NAME unit.${module} COMMAND test_${module})
   set_tests_properties(unit.${module} PROPERTIES LABELS unit)
 endforeach()
-if(SKIFF_SANITIZER)
-  set_tests_properties(unit.controllers PROPERTIES COST 100)  # the longest test starts first
-endif()
-skiff_assign_test_slots()
+set_property(TEST unit.controllers unit.store APPEND PROPERTY LABELS long)
 
-foreach(kind integration tidy skips e2e bench budgets fuzz sim)
+foreach(kind integration tidy skips bench budgets fuzz sim)
   add_subdirectory(${kind})
 endforeach()

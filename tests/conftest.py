@@ -1,31 +1,111 @@
 """Selects, orders and reports the tests. See "Testing" in CONTRIBUTING.md."""
 import collections
+import os
+import re
 
 import pytest
 
-from common import SANITIZER
-from sandbox_plugin import group_of, pytest_runtest_makereport, pytest_runtest_protocol  # noqa: F401
+import sandbox_plugin
+from common import BUILD, ROOT, SANITIZER, run
+
+ALLOWED_SKIPS = re.findall(r"^([^#\s]\S*) +(.*)", (ROOT / "tests/skips/allowed.txt").read_text(), re.M)
 
 
 def pytest_addoption(parser):
     parser.addoption("--full", action="store_true", help="also run the tests that are marked `full`")
+    parser.addoption("--match", default="", metavar="REGEX", help="select by name: unit.store, e2e.up.test_NAME")
+    parser.addoption("--strict-skips", action="store_true", help="fail for a skip that skips/allowed.txt does not list")
+    parser.addoption("--reverse", action="store_true", help="run each module backwards, to find dependent tests")
+
+
+def pytest_configure(config):
+    config.pluginmanager.register(sandbox_plugin)
+
+
+def suite_of(nodeid):
+    """Returns a name such as unit.store or e2e.up."""
+    program = re.search(r"::test_program\[(.*)\]", nodeid)
+    return program[1] if program else re.sub(r"tests/(\w+)/(?:\w+/)?test_(\w+)\.py.*", r"\1.\2", nodeid)
+
+
+def pytest_ignore_collect(collection_path, config):
+    """Importing the end-to-end tests takes longer than most unit tests."""
+    if re.fullmatch(r"\^?(unit|sim|link|tidy|fuzz|integration)\b[^|]*", config.option.match):
+        return collection_path.name == "e2e" or None
 
 
 def pytest_collection_modifyitems(config, items):
-    groups = collections.defaultdict(list)
+    is_root = os.geteuid() == 0
+    probe = ["unshare", "--mount", "--net", "--pid", "--fork", "--mount-proc", *([] if is_root else ["-r"]), "true"]
+    has_namespaces = run(*probe, ok=False).returncode == 0
+    groups, deselected = collections.defaultdict(list), []
     for item in items:
-        if item.get_closest_marker("full") and not config.option.full:
-            config.hook.pytest_deselected(items=[item])
-        else:
-            groups[group_of(item) or item.nodeid].append(item)
-    items[:] = [item for group in groups.values() for item in group]
+        marks, group = {mark.name for mark in item.iter_markers()}, sandbox_plugin.group_of(item)
+        names = [suite_of(item.nodeid), f"{suite_of(item.nodeid)}.{item.name}"]
+        if (
+            not any(re.search(config.option.match, name) for name in names)
+            or ("full" in marks and not config.option.full)
+            or ("release_build" in marks and SANITIZER)
+        ):
+            deselected.append(item)
+            continue
+        if group and not has_namespaces:
+            item.add_marker(pytest.mark.skip("needs network, mount and PID namespaces"))
+        elif group and not is_root and ("api_server" not in item.fixturenames or "full" in marks):
+            item.add_marker(pytest.mark.skip("needs root"))
+        groups[group or item.nodeid].append(item)
+    config.hook.pytest_deselected(items=deselected)
+
+    def is_short(group):
+        return not any(item.get_closest_marker("long") or item.get_closest_marker("full") for item in group)
+
+    step = -1 if config.option.reverse else 1
+    items[:] = [item for group in sorted(groups.values(), key=is_short) for item in group[::step]]
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_make_scheduler(config, log):
+    from xdist.scheduler import LoadScopeScheduling
+
+    class BySuite(LoadScopeScheduling):
+        """Keeps a suite on one worker, and queues no more than the one further test that a worker needs to proceed."""
+
+        def _split_scope(self, nodeid):
+            return suite_of(nodeid)
+
+        def _reschedule(self, node):
+            if self._pending_of(self.assigned_work[node]) <= 1:
+                super()._reschedule(node)
+
+    return BySuite(config, log)
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(item):
+    report = (yield).get_result()
+    if report.skipped and item.config.option.strict_skips:
+        allowed = tuple(start for suites, start in ALLOWED_SKIPS if re.fullmatch(suites, suite_of(item.nodeid)))
+        if unexpected := [reason for reason in skip_reasons(report) if not reason.startswith(allowed)]:
+            report.outcome, report.longrepr = "failed", f"unexpected skip: {'; '.join(unexpected)}"
+
+
+def skip_reasons(report):
+    return report.longrepr[2].removeprefix("Skipped: ").split("\n")
 
 
 def pytest_terminal_summary(terminalreporter):
-    cpu, wall = collections.Counter(), collections.Counter()
-    for report in (r for reports in terminalreporter.stats.values() for r in reports if isinstance(r, pytest.TestReport)):
-        name = report.nodeid.split("::")[0]
-        cpu[name] += dict(report.user_properties).get("cpu_seconds", 0)
-        wall[name] += report.duration
-    for name, seconds in cpu.most_common():
-        terminalreporter.line(f"{seconds:6.1f} s CPU {wall[name]:5.0f} s elapsed  {name}")
+    cpu, elapsed, skipped = collections.Counter(), collections.Counter(), collections.defaultdict(set)
+    for report in (report for reports in terminalreporter.stats.values() for report in reports):
+        if isinstance(report, pytest.TestReport):
+            suite = suite_of(report.nodeid)
+            elapsed[suite] += report.duration
+            cpu[suite] += dict(report.user_properties).get("cpu_seconds", 0) if report.when == "teardown" else 0
+            for reason in skip_reasons(report) if report.skipped else ():
+                skipped[reason].add(suite)
+    lines = [f"{seconds:6.1f} s CPU {elapsed[suite]:5.0f} s elapsed  {suite}" for suite, seconds in cpu.most_common()]
+    terminalreporter.line("\n".join(lines[:15]))
+    if lines[15:]:
+        (BUILD / "test-times.txt").write_text("\n".join(lines) + "\n")
+        terminalreporter.line(f"{cpu.total():6.1f} s CPU in all; see {BUILD}/test-times.txt")
+    for reason, suites in sorted(skipped.items()):
+        terminalreporter.line(f"left out ({reason}): {', '.join(sorted(suites))}", yellow=True)

@@ -22,5 +22,3 @@ if(SKIFF_STATIC AND CMAKE_BUILD_TYPE STREQUAL "Release" AND CMAKE_CXX_COMPILER_I
 else()
   add_custom_target(record_budgets COMMAND echo "failed to record budgets: they apply to Debian 12's GCC 12 only" COMMAND false)
 endif()
-
-skiff_assign_test_slots()

@@ -1,16 +1,37 @@
 """The fixtures of the end-to-end tests. A module or class that needs other flags defines `server` itself."""
 import itertools
+import os
+import pathlib
+import tempfile
 
 import pytest
 
 import sandbox
+from common import SANITIZER, SKIFF, run
 from nodes import API_ONLY, Server
 
 _namespaces = itertools.count()
 
 
+@pytest.fixture(scope="session")
+def no_sanitizer_reports():
+    """Processes that do not inherit the environment, such as shims, write to the file beside the binary
+    (cmake/sanitizer_hooks.c), so each sandbox mounts its own file there."""
+    reports = pathlib.Path(tempfile.gettempdir(), "sanitizer-reports.txt")
+    if SANITIZER:
+        default = pathlib.Path(SKIFF).with_name(reports.name)
+        default.touch()
+        reports.touch()
+        reports.chmod(0o666)  # some tests run skiff as another user
+        run("mount", "--bind", reports, default)
+        os.environ.update(SKIFF_SANITIZER_REPORTS=str(reports), SKIFF_WATCHDOG_SECONDS="150")
+    yield
+    if SANITIZER and (text := default.read_text(errors="replace").strip()):
+        pytest.fail(text[:20000], pytrace=False)
+
+
 @pytest.fixture(scope="session", autouse=True)
-def cleanup():
+def cleanup(no_sanitizer_reports):
     with sandbox.cleanup:
         yield
 

@@ -100,5 +100,3 @@ endif()
 skiff_fuzz_inside(etcd etcd)
 skiff_fuzz_inside(raft raft)
 skiff_fuzz(tunnel skiff_membership)
-
-skiff_assign_test_slots()

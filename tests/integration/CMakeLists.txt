@@ -34,5 +34,3 @@ set_tests_properties(integration.etcd PROPERTIES LABELS integration)
 
 set_source_files_properties(runtime_fixture.cpp images_test.cpp etcd_fixture.cpp
   PROPERTIES COMPILE_DEFINITIONS SKIFF_DEBIAN_ROOT="${debian_root}")
-
-skiff_assign_test_slots()

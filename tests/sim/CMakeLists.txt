@@ -75,5 +75,3 @@ set_tests_properties(sim.cluster sim.cluster_adoption sim.cluster_terminating_cl
                      sim.cluster_tunnel_renewal sim.cluster_api_service sim.cluster_replay PROPERTIES LABELS sim TIMEOUT 900)
 # The longest start first, so that none runs alone at the end.
 set_tests_properties(sim.cluster sim.seeds sim.api PROPERTIES COST 100)
-
-skiff_assign_test_slots()

@@ -1,32 +1,29 @@
-#!/usr/bin/env python3
-"""check_test.py SKIPPING_CASE: runs check.py on real reports of tests that ctest itself accepts."""
+"""check_test.py SKIPPING_CASE: only --strict-skips fails for a skip, and only if allowed.txt does not list it for that test."""
+import os
 import pathlib
+import re
 import subprocess
 import sys
 import tempfile
 
-# Test name, shell command, and the reason that must be rejected.
-CASES = [
-    ("e2e.any", "true", None),
-    ("e2e.sctp", "echo SKIP: this kernel has no SCTP; exit 77", None),
-    ("e2e.sctp", "echo SKIP: needs root; exit 77", "needs root"),
-    ("e2e.any", "echo SKIP: this kernel has no SCTP; exit 77", "this kernel"),
-    ("e2e.any", "exit 77", "no reason given"),
-    ("e2e.any", "echo ok; echo SKIP: needs age", "needs age"),
-    ("e2e.any", "echo needs age: not tried", "needs age"),
-    ("e2e.any", "seq 1000; echo SKIP: needs age", "test output was removed"),
-    ("unit.any", f"'{sys.argv[1]}'", "needs a tool"),
-]
+TESTS = f"""
+add_test(passes "{sys.argv[1]}" runs)
+add_test(fails sh -c "exit 4")
+add_test(skips_one "{sys.argv[1]}" runs,skips)
+add_test(skips_all "{sys.argv[1]}" skips)
+add_test(unit.linux "{sys.argv[1]}" skips)
+"""
 
-for name, command, rejected in CASES:
-    with tempfile.TemporaryDirectory() as directory:
-        pathlib.Path(directory, "CTestTestfile.cmake").write_text(
-            f"add_test({name} sh -c [[{command}]])\nset_tests_properties({name} PROPERTIES SKIP_RETURN_CODE 77)\n"
-        )
-        report = f"{directory}/results.xml"
-        subprocess.run(["ctest", "--test-dir", directory, "--output-junit", report], check=True, capture_output=True)
-        done = subprocess.run(
-            [sys.executable, pathlib.Path(__file__).with_name("check.py"), report], capture_output=True, text=True
-        )
-        assert done.returncode == (1 if rejected else 0), (command, done)
-        assert not rejected or f"UNEXPECTED skip in {name}: {rejected}" in done.stdout, (command, done)
+
+def failures(*options):
+    with tempfile.TemporaryDirectory() as build:
+        pathlib.Path(build, "CTestTestfile.cmake").write_text(TESTS)
+        command = [sys.executable, "-m", "pytest", pathlib.Path(__file__).parents[1] / "test_programs.py", *options]
+        done = subprocess.run(command, env={**os.environ, "SKIFF_BUILD": build}, stdout=subprocess.PIPE, text=True)
+    print(done.stdout.replace("SKIPPED", "skipped"))
+    assert "left out (needs transparent huge pages)" in done.stdout
+    return re.findall(r"^FAILED .*?\[(.*?)\]", done.stdout, re.M)
+
+
+assert failures() == ["fails"]
+assert failures("--strict-skips") == ["fails", "skips_one", "skips_all"]

@@ -3,4 +3,4 @@
 
 TEST_CASE("runs") { SUCCEED(); }
 
-TEST_CASE("skips") { SKIP("needs a tool"); }
+TEST_CASE("skips") { SKIP("needs transparent huge pages"); }

@@ -5,5 +5,3 @@ add_test(NAME tidy.documents COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURC
 set_tests_properties(tidy.documents PROPERTIES LABELS tidy)
 add_test(NAME tidy.packages COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/packages.py)
 set_tests_properties(tidy.packages PROPERTIES LABELS tidy)
-
-skiff_assign_test_slots()

@@ -10,7 +10,8 @@ import debian  # noqa: F401 (extends PATH)
 from slowdown import scaled
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
-SKIFF = os.path.abspath(os.environ.get("SKIFF", ROOT / "build" / "skiff"))
+BUILD = ROOT / os.environ.get("SKIFF_BUILD", "build")
+SKIFF = os.path.abspath(os.environ.get("SKIFF", BUILD / "skiff"))
 # The Kubernetes release that skiff implements, as MAJOR.MINOR.
 KUBERNETES = "1." + (ROOT / "include/skiff/api/version.hpp").read_text().split("kDefaultRelease{")[1].split("}")[0]
 # "address" or "thread" if the binary is a sanitizer build, for which bounds on memory and CPU time do not hold.

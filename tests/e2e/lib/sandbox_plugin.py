@@ -25,6 +25,12 @@ def group_of(item):
     return item.nodeid if item.get_closest_marker("isolated") else item.parent.nodeid
 
 
+def _tear_down(item):
+    """Ends all fixtures, and returns the report."""
+    call = pytest.CallInfo.from_call(lambda: item.session._setupstate.teardown_exact(None), "teardown")
+    return pytest.TestReport.from_item_and_call(item, call)
+
+
 def _serve(session, connection):
     sandbox.call("prctl", sandbox.PR_SET_PDEATHSIG, signal.SIGTERM)
     sandbox.enter()
@@ -35,11 +41,13 @@ def _serve(session, connection):
         limit = item.get_closest_marker("time_limit")
         signal.setitimer(signal.ITIMER_REAL, scaled(limit.args[0] if limit else 900), scaled(120))
         reports = runtestprotocol(item, log=False, nextitem=following)
+        if following and any(report.failed for report in reports):
+            following = None
+            reports.append(_tear_down(item))
         signal.alarm(0)
-        is_last = following is None or any(report.failed for report in reports)
+        is_last = following is None
         reports = [config.hook.pytest_report_to_serializable(config=config, report=report) for report in reports]
         connection.send((reports, is_last))
-    session._setupstate.teardown_exact(None)
 
 
 def _open(session):
