@@ -1,11 +1,7 @@
-"""Keys, certificate signing requests and HTTPS requests with client certificates, using the openssl command."""
+"""Keys, certificates and certificate signing requests, using the openssl command."""
 import base64
-import http.client
-import json
-import ssl
-import subprocess
 
-from harness import check
+from common import run
 
 CSRS = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 NODE_CLIENT = "kubernetes.io/kube-apiserver-client-kubelet"
@@ -15,9 +11,7 @@ NEW_KEY = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
 
 
 def openssl(*args):
-    done = subprocess.run(["openssl", *map(str, args)], capture_output=True, text=True)
-    assert done.returncode == 0, f"openssl {args}: {done.stderr}"
-    return done.stdout
+    return run("openssl", *args).stdout
 
 
 def node_subject(name):
@@ -26,14 +20,9 @@ def node_subject(name):
 
 def signing_request(key, subject, names=""):
     """Returns the PEM request. Creates the file `key` if it is missing. `names` is like "DNS:a,IP:10.0.0.1"."""
-    return openssl(
-        "req",
-        "-new",
-        "-subj",
-        subject,
-        *(["-key", key] if key.exists() else [*NEW_KEY, "-keyout", key]),
-        *(["-addext", "subjectAltName=" + names] if names else []),
-    )
+    key_flags = ["-key", key] if key.exists() else [*NEW_KEY, "-keyout", key]
+    name_flags = ["-addext", "subjectAltName=" + names] if names else []
+    return openssl("req", "-new", "-subj", subject, *key_flags, *name_flags)
 
 
 def csr_object(pem, signer):
@@ -44,58 +33,18 @@ def csr_object(pem, signer):
     }
 
 
-def issue(ca, stem, subject):
-    """Writes STEM.key and STEM.crt, a client certificate signed by CA.crt and CA.key."""
-    openssl(
-        "req",
-        "-x509",
-        *NEW_KEY,
-        "-keyout",
-        f"{stem}.key",
-        "-out",
-        f"{stem}.crt",
-        "-subj",
-        subject,
-        "-CA",
-        f"{ca}.crt",
-        "-CAkey",
-        f"{ca}.key",
-        "-addext",
-        "basicConstraints=CA:FALSE",
-        "-addext",
-        "extendedKeyUsage=clientAuth",
-    )
+def key_pair(stem):
+    """The keyword arguments of Api.as_user() and tls_context() for STEM.crt and STEM.key."""
+    return {"certificate": f"{stem}.crt", "key": f"{stem}.key"}
+
+
+def new_certificate(stem, subject, *flags):
+    """Writes STEM.key and STEM.crt, and returns `stem`. Without flags, it is a self-signed CA."""
+    openssl("req", "-x509", *NEW_KEY, "-keyout", f"{stem}.key", "-out", f"{stem}.crt", "-subj", subject, *flags)
     return stem
 
 
-class Caller:
-    """Sends requests with a bearer token, or with the client certificate STEM.crt and STEM.key. Verifies the server only with `ca`."""
-
-    def __init__(self, host, stem=None, token=None, ca=None):
-        self.host, self.token, self.stem = host, token, stem
-        self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        if ca:
-            self.tls.load_verify_locations(ca)
-        else:
-            self.tls.check_hostname, self.tls.verify_mode = False, ssl.CERT_NONE
-        if stem:
-            self.tls.load_cert_chain(f"{stem}.crt", f"{stem}.key")
-
-    def send(self, method, path, body=None, port=6443, host=None):
-        """Returns the status and the response text."""
-        headers = {"Content-Type": "application/merge-patch+json" if method == "PATCH" else "application/json"}
-        if self.token:
-            headers["Authorization"] = "Bearer " + self.token
-        connection = http.client.HTTPSConnection(host or self.host, port, timeout=60, context=self.tls)
-        try:
-            connection.request(method, path, None if body is None else json.dumps(body), headers)
-            response = connection.getresponse()
-            return response.status, response.read().decode(errors="replace")
-        finally:
-            connection.close()
-
-    def expect(self, status, method, path, body=None, **where):
-        """Checks the status and returns the response, parsed if it is a JSON object."""
-        got, text = self.send(method, path, body, **where)
-        assert got == status, f"{method} {path}: want {status}, got {got} {text[:400]}"
-        return json.loads(text) if text.startswith("{") else text
+def issue(ca, stem, subject):
+    """The same for a client certificate that is signed by CA.crt and CA.key."""
+    extensions = ["-addext", "basicConstraints=CA:FALSE", "-addext", "extendedKeyUsage=clientAuth"]
+    return new_certificate(stem, subject, "-CA", f"{ca}.crt", "-CAkey", f"{ca}.key", *extensions)
