@@ -1,15 +1,22 @@
 """Clusters of several nodes: each machine is a network namespace on a bridge in the sandbox."""
+import contextlib
+import json
 import re
 import shutil
 import subprocess
 import time
+import urllib.request
 
 import sandbox
-from common import TIMEOUT, http_get, run, sh, wait_for
+from api import CONNECTION_ERRORS
+from common import TIMEOUT, run, sh, wait_for
 from networks import BRIDGE_MAC, Network
 from nodes import Agent, Server
 
 BRIDGE, BRIDGE_IP = "ha-bridge", "10.77.0.254"
+DATASTORES = "raft", "etcd"
+NO_NODE = ["--disable", "kubelet,network,proxy"]
+MAPS = "/api/v1/namespaces/default/configmaps"
 NAT = """
 table ip nat {{
   chain out {{ type nat hook postrouting priority srcnat; oifname eth0 snat to {outside}; }}
@@ -21,15 +28,17 @@ table ip nat {{
 class Cluster:
     """Machines with the addresses 10.77.0.1, 10.77.0.2 and so on; none is started. Iterating yields the nodes."""
 
-    def __init__(self, *flags, servers="abc", agents="", behind_nat=""):
+    def __init__(self, *flags, servers="abc", agents="", behind_nat="", datastore="raft"):
         """`flags` are for all servers. Each letter names a node. Those `behind_nat` are agents."""
         sh(
             f"ip link add {BRIDGE} address {BRIDGE_MAC} type bridge && ip link set {BRIDGE} up"
             f" && ip address add {BRIDGE_IP}/24 dev {BRIDGE}"
         )
         self.nodes = {}
+        self.etcd = Etcd().start() if datastore == "etcd" else None
+        self.flags = [*flags, *(["--datastore", self.etcd.url] if self.etcd else [])]
         for name in servers:
-            self.add(Server, name, *flags)
+            self.add(Server, name, *self.flags)
         for name in agents + behind_nat:
             self.add(Agent, name, behind_nat=name in behind_nat)
 
@@ -62,18 +71,42 @@ class Cluster:
         node.link, node.router = link, router
         return node
 
+    def start(self, *flags):
+        """Starts the first server with `flags`, and joins all other nodes. A single server does not use Raft."""
+        first, *others = self.servers
+        first.start(*flags, *(["--cluster-init"] if others and "--datastore" not in first.flags else []))
+        self.join(*(node for node in self if node is not first))
+        return self
+
+    def join(self, *nodes):
+        """Joins at the first server. Waits until the servers vote and the agents are ready."""
+        first = self.servers[0]
+        agents = [node.begin(*self.join_flags("--agent")) for node in nodes if isinstance(node, Agent)]
+        if servers := [node for node in nodes if node not in agents]:
+            flags = self.join_flags()
+            for server in servers:
+                server.start(*flags)
+            if "--datastore" not in first.flags:
+                self.wait_for_voters(sum(server.running for server in self.servers))
+        for agent in agents:
+            first.api.wait_condition("node", agent.name)
+
     def join_flags(self, *token_flags):
         """Creates a token on the first server, and returns the flags to join with it."""
         first = self.servers[0]
-        token = first.skiff("token", "create", *token_flags).stdout.strip()
-        return ["--server", f"https://{first.ip}:6443", "--token", token]
+        return join_at(first, new_token(first, *token_flags))
 
     def cut(self, node, on=True):
         run("ip", "link", "set", node.link, "down" if on else "up")
 
     def leader(self):
+        """Returns the server that runs the controllers."""
+
         def leads(server):
-            return server.running and local_status(server).get("state") == "leader"
+            status = local_status(server) if server.running else {}
+            if self.etcd:
+                return any((s["name"], s["role"]) == (server.name, "leader") for s in status.get("servers") or [])
+            return status.get("state") == "leader"
 
         return wait_for("a leader", lambda: next(filter(leads, self.servers), None))
 
@@ -95,23 +128,101 @@ def local_status(server):
     return response.body if response.status == 200 else {}
 
 
+def status_of(server):
+    return json.loads(server.skiff("status", "-o", "json").stdout)
+
+
+def wait_for_status(server, *patterns):
+    """Returns the first output of `skiff status` that matches all regular expressions."""
+
+    def matches():
+        output = server.skiff("status").stdout
+        if not all(re.search(pattern, output) for pattern in patterns):
+            raise KeyError(output)  # for the message of a timeout
+        return output
+
+    return wait_for(f"{patterns} in the status of {server}", matches)
+
+
+def new_token(server, *flags):
+    return server.skiff("token", "create", *flags).stdout.strip()
+
+
+def join_at(server, token=None):
+    return ["--server", f"https://{server.ip}:6443", *(["--token", token] if token else [])]
+
+
+def http_status(server, path, timeout=15):
+    """Of a GET request; 0 if there is no response."""
+    return server.api.attempt("GET", path, timeout=timeout).status
+
+
+def create_eventually(server, path, body):
+    """Repeats the request through elections. An attempt that seemed to fail may have succeeded."""
+    wait_for(f"a write at {server}", lambda: server.api.attempt("POST", path, body, timeout=10).status in (201, 409))
+
+
+def wait_for_endpoints(at, servers, seconds=TIMEOUT):
+    """Until the Service `kubernetes` leads to exactly these servers."""
+
+    def matches(found):
+        return sorted(ip for one in found["endpoints"] or [] for ip in one["addresses"]) == sorted(s.ip for s in servers)
+
+    return at.api.wait("endpointslice", "kubernetes", matches, seconds=seconds)
+
+
+@contextlib.contextmanager
+def blocked(node, senders, receivers=()):
+    """Drops the packets to the node from `senders`, and those from it to `receivers`. Both are nodes or an Etcd."""
+    incoming = "".join(f"ip saddr {sender.ip} drop; " for sender in senders)
+    outgoing = "".join(f"ip daddr {receiver.ip} drop; " for receiver in receivers)
+    node.network.nft(
+        f"""table ip blocked {{
+          chain in {{ type filter hook input priority 0; {incoming} }}
+          chain out {{ type filter hook output priority 0; {outgoing} }}
+        }}"""
+    )
+    yield
+    node.network.nft("delete table ip blocked")
+
+
 class Etcd:
-    """One member of Debian's etcd on a Cluster's bridge. It has an address of its own, so that it can be blocked alone."""
+    """One member of Debian's etcd, beside a node or else at an address of its own, so that it can be blocked alone."""
 
     IP = "10.77.0.253"
     URL = f"http://{IP}:2379"
 
-    def __init__(self):
-        run("ip", "address", "add", self.IP + "/24", "dev", BRIDGE)
-        urls = ["--listen-client-urls", self.URL, "--advertise-client-urls", self.URL]
-        self.process = subprocess.Popen(["etcd", "--data-dir", sandbox.directory(), *urls], stderr=subprocess.DEVNULL)
-        wait_for("etcd", self.is_healthy)
+    def __init__(self, *flags, beside=None, scheme="http"):
+        if not beside:
+            run("ip", "address", "add", self.IP, "dev", "lo")
+        self.ip, prefix = (beside.ip, beside.prefix) if beside else (self.IP, [])
+        self.url = f"{scheme}://{self.ip}:2379"
+        urls = ["--listen-client-urls", f"{scheme}://0.0.0.0:2379", "--advertise-client-urls", self.url]
+        self.command = [*prefix, "etcd", "--data-dir", sandbox.directory(), *urls, *flags]
 
-    def is_healthy(self):
-        try:
-            return http_get(self.IP, 2379, "/health")[0] == 200
-        except OSError:
-            return False
+    def begin(self):
+        self.process = subprocess.Popen(self.command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        return self
+
+    def start(self):
+        self.begin()
+        wait_for("etcd", lambda: self.get("/health"))
+        return self
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+    def get(self, path):
+        """Returns the text, or "" after a failure."""
+        with contextlib.suppress(*CONNECTION_ERRORS), urllib.request.urlopen(self.url + path, timeout=5) as response:
+            return response.read().decode()
+        return ""
+
+    def call(self, path, **body):
+        """A request to the JSON gateway."""
+        with urllib.request.urlopen(self.url + path, json.dumps(body).encode(), TIMEOUT) as response:
+            return json.load(response)
 
 
 def move_out_as_advised(node, message):
@@ -161,30 +272,7 @@ extendedKeyUsage = clientAuth
 """
     )
     subject = f"/O=system:nodes/CN=system:node:{agent.name}"
-    for args in (
-        ["req", "-new", "-key", str(key), "-subj", subject, "-out", str(work / "csr")],
-        [
-            "ca",
-            "-batch",
-            "-config",
-            str(work / "conf"),
-            "-cert",
-            str(ca / "ca.crt"),
-            "-keyfile",
-            str(ca / "ca.key"),
-            "-in",
-            str(work / "csr"),
-            "-out",
-            str(work / "crt"),
-            "-notext",
-            "-startdate",
-            start,
-            "-enddate",
-            end,
-        ],
-    ):
-        done = subprocess.run(["openssl"] + args, capture_output=True, text=True)
-        assert done.returncode == 0, done.stderr
-    return (work / "crt").read_text()
-
-
+    run("openssl", "req", "-new", "-key", key, "-subj", subject, "-out", work / "csr")
+    signer = ["-config", work / "conf", "-cert", ca / "ca.crt", "-keyfile", ca / "ca.key"]
+    dates = ["-startdate", start, "-enddate", end]
+    return run("openssl", "ca", "-batch", "-notext", *signer, *dates, "-in", work / "csr").stdout

@@ -1,14 +1,14 @@
 """An image with Debian's PostgreSQL, and a StatefulSet that runs it."""
-import io
-import os
 import pathlib
 import re
 import shutil
-import subprocess
 import tarfile
 import tempfile
 
-import harness
+import images
+import sandbox
+import tools
+from common import run
 
 USER = 999
 DATABASE = """
@@ -47,11 +47,7 @@ spec:
 
 def packages():
     """PostgreSQL and the libraries it may load, of what Debian would install on an empty machine."""
-    planned = subprocess.run(
-        ["apt-get", "-s", "-o", "Dir::State::status=/dev/null", "--no-install-recommends", "install", "postgresql"],
-        capture_output=True,
-        text=True,
-    )
+    planned = run("apt-get", "-s", "-o", "Dir::State::status=/dev/null", "--no-install-recommends", "install", "postgresql")
     names = re.findall(r"^Inst (\S+)", planned.stdout, re.MULTILINE)
     # The JIT compiler is optional, and larger than the rest.
     return [
@@ -63,53 +59,31 @@ def packages():
 
 
 def fetch_postgres():
-    """A layer with what the packages hold; it is kept beside kubectl. Call before entering the namespace."""
-    layer = harness.tools_dir() / "postgres-layer.tar"
-    if layer.exists():
-        return layer
-    for tool in ("apt-get", "dpkg-deb"):
-        if shutil.which(tool) is None:
-            harness.skip(f"needs {tool}, to get PostgreSQL from")
-    names = packages()
-    assert names, "failed to find the package postgresql; run apt-get update"
-    with tempfile.TemporaryDirectory() as tmp:
-        done = subprocess.run(["apt-get", "-qq", "download"] + names, cwd=tmp, capture_output=True, text=True)
-        assert done.returncode == 0, "failed to download PostgreSQL: " + done.stderr.strip()[-200:]
+    """Returns the path of a layer with the contents of the packages, which it downloads once."""
+    layer = tools.tools_dir("postgres") / "layer.tar"
+    with tools.lock("postgres"), sandbox.online(), tempfile.TemporaryDirectory() as tmp:
+        if layer.exists():
+            return layer
+        run("apt-get", "-qq", "download", *packages(), cwd=tmp, timeout=900)
         root = pathlib.Path(tmp, "root")
         for package in pathlib.Path(tmp).glob("*.deb"):
-            subprocess.run(["dpkg-deb", "-x", str(package), str(root)], check=True)
+            run("dpkg-deb", "-x", package, root)
         for unused in ("doc", "locale", "man", "i18n"):
             shutil.rmtree(root / "usr/share" / unused, ignore_errors=True)
-        with tarfile.open(f"{layer}.new", "w") as tar:
+        with tarfile.open(layer.with_suffix(".new"), "w") as tar:
             for entry in sorted(root.iterdir()):
                 tar.add(entry, entry.name)
-    os.rename(f"{layer}.new", layer)
-    return layer
-
-
-def configuration_layer():
-    """Returns a layer with a shell, the postgres user and hba.conf."""
-    out = io.BytesIO(harness.busybox_rootfs())
-    with tarfile.open(fileobj=out, mode="a") as tar:
-        for name, text in (
-            ("etc/passwd", f"root:x:0:0::/:/bin/sh\npostgres:x:{USER}:{USER}::/tmp:/bin/sh\n"),
-            ("etc/group", f"root:x:0:\npostgres:x:{USER}:\n"),
-            ("etc/hba.conf", "local all all trust\nhost all all all trust\n"),
-        ):
-            info = tarfile.TarInfo(name)
-            info.size = len(text)
-            tar.addfile(info, io.BytesIO(text.encode()))
-    return out.getvalue()
+        return layer.with_suffix(".new").rename(layer)
 
 
 def make_image(path, *more_layers):
-    packed = fetch_postgres().read_bytes()
-    with tarfile.open(fileobj=io.BytesIO(packed)) as tar:
-        tools = next(n for n in tar.getnames() if re.fullmatch(r"(\./)?usr/lib/postgresql/\d+/bin", n))
-    harness.docker_archive(
-        path,
-        "local/postgres:1",
-        ["postgres"],
-        layers=[packed, configuration_layer(), *more_layers],
-        search=f"/{tools.removeprefix('./')}:/bin",
+    packed = fetch_postgres()
+    with tarfile.open(packed) as tar:
+        programs = next(name for name in tar.getnames() if re.fullmatch(r"usr/lib/postgresql/\d+/bin", name))
+    configuration = images.layer(
+        images.entry("etc/passwd", f"root:x:0:0::/:/bin/sh\npostgres:x:{USER}:{USER}::/tmp:/bin/sh\n".encode()),
+        images.entry("etc/group", f"root:x:0:\npostgres:x:{USER}:\n".encode()),
+        images.entry("etc/hba.conf", b"local all all trust\nhost all all all trust\n"),
     )
+    layers = [packed.read_bytes(), images.busybox_rootfs(), configuration, *more_layers]
+    images.docker_archive(path, "local/postgres:1", ["postgres"], layers=layers, search=f"/{programs}:/bin")

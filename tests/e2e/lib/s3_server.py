@@ -4,10 +4,11 @@ import hmac
 import http.server
 import re
 import ssl
-import subprocess
 import threading
 import urllib.parse
 from xml.sax.saxutils import escape
+
+from x509 import NEW_KEY, openssl
 
 KEY_ID, SECRET, REGION = "skiff-test", "a/secret+key", "us-east-1"
 
@@ -117,8 +118,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 class S3:
-    """Serves `bucket` at https://127.0.0.1:PORT until stop(). Files in `directory`: s3.crt, its CA,
-    and s3.keys."""
+    """Serves `bucket` at https://127.0.0.1:PORT. Files in `directory`: s3.crt, its CA, and s3.keys."""
 
     def __init__(self, directory, port, bucket="backups"):
         self.bucket, self.objects, self.parts, self.refuses = bucket, {}, {}, False
@@ -133,37 +133,11 @@ class S3:
         ]
         with open(self.credentials, "w") as out:
             out.write(f"[default]\naws_access_key_id = {KEY_ID}\naws_secret_access_key = {SECRET}\n")
-        subprocess.run(
-            [
-                "openssl",
-                "req",
-                "-x509",
-                "-newkey",
-                "ec",
-                "-pkeyopt",
-                "ec_paramgen_curve:P-256",
-                "-nodes",
-                "-days",
-                "2",
-                "-subj",
-                "/CN=s3",
-                "-addext",
-                "subjectAltName=IP:127.0.0.1",
-                "-keyout",
-                f"{directory}/s3.key",
-                "-out",
-                self.certificate,
-            ],
-            check=True,
-            capture_output=True,
-        )
+        names = ["-subj", "/CN=s3", "-addext", "subjectAltName=IP:127.0.0.1"]
+        openssl("req", "-x509", *NEW_KEY, *names, "-keyout", f"{directory}/s3.key", "-out", self.certificate)
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", port), Handler)
         self.server.store = self
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(self.certificate, f"{directory}/s3.key")
         self.server.socket = context.wrap_socket(self.server.socket, server_side=True)
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
-
-    def stop(self):
-        self.server.shutdown()
-        self.server.server_close()
