@@ -1,12 +1,20 @@
 """A user who runs `skiff up`."""
+import functools
+import http.client
 import json
 import os
-import pathlib
+import shlex
 import shutil
 import subprocess
-import tempfile
 
-import harness
+import pytest
+
+import images
+import sandbox
+import tools
+from api import Api
+from common import SKIFF, run, text_of, wait_for
+from manifests import BUSYBOX
 
 THEIRS = """
 apiVersion: v1
@@ -18,110 +26,122 @@ current-context: work
 """
 
 
-class LocalCluster:
-    """A local user with a home directory, who runs commands."""
+class LocalUser:
+    """Has a home directory, and the kubeconfig THEIRS. A `line` is split into words as by a shell, and `args` follow it."""
 
-    def __init__(self, uid=0):
-        self.home = pathlib.Path(tempfile.mkdtemp(prefix="skiff-home-"))
-        self.uid = uid
-        self.env = {"HOME": str(self.home), "XDG_DATA_HOME": str(self.home / "data"), "PATH": os.environ["PATH"]}
-        if uid == 0:  # the user may have other local clusters
-            self.env["SKIFF_CLUSTERS"] = str(self.home / "data/skiff/clusters")
-        self.skiff = self.home / "skiff"  # users may not read the checkout
-        shutil.copy(os.environ.get("SKIFF", harness.ROOT / "build" / "skiff"), self.skiff)
-        self.kubectl_file = self.home / "kubectl"
-        shutil.copy(harness.tools_dir() / "kubectl", self.kubectl_file)
+    def __init__(self, uid=0, subuid=None, subgid=None):
+        """With `subuid`, the user has an account in the sandbox, and subordinate IDs that start there."""
+        self.uid, self.subuid, self.home = uid, subuid, sandbox.directory()
+        os.chown(self.home, uid, uid)
         self.data = self.home / "data"
-        (self.home / ".kube").mkdir()
-        self.config = self.home / ".kube" / "config"
-        self.config.write_text(THEIRS)
-        for path in [self.home, *self.home.rglob("*")]:
-            os.chown(path, uid, uid)
-            path.chmod(0o700)
-
-    def run(self, *args, ok=True, seconds=90):
-        done = subprocess.run(
-            [str(w) for w in args],
-            capture_output=True,
-            text=True,
-            env=self.env,
-            timeout=seconds,
-            cwd=self.home,
-            user=self.uid,
-            group=self.uid,
-            extra_groups=[],
-        )
-        if ok:
-            harness.check_exit(done, " ".join(map(str, args)))
-        return done
-
-    def spawn(self, *args):
-        return subprocess.Popen(
-            [str(w) for w in (self.skiff, *args)],
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            env=self.env,
-            cwd=self.home,
-            user=self.uid,
-            group=self.uid,
-            extra_groups=[],
-        )
-
-    def up(self, *args, **kwargs):
-        return self.run(self.skiff, *args, **kwargs).stdout
-
-    def kubectl(self, *args, **kwargs):
-        return self.run(self.kubectl_file, *args, **kwargs).stdout
-
-    def ready_pods(self, context):
-        pods = json.loads(self.kubectl("--context", context, "get", "pods", "-o", "json"))["items"]
-        return [
-            p["metadata"]["name"]
-            for p in pods
-            if any(c["type"] == "Ready" and c["status"] == "True" for c in p["status"].get("conditions", []))
-        ]
-
-    def port_of(self, name):
-        line = next(line for line in self.up("ls").splitlines() if line.startswith(name + " "))
-        found = [word for word in line.replace(",", "").split() if word.endswith("=default/web:80")]
-        return int(found[0].split("=")[0].split(":")[1]) if found else None
-
-    def remove(self):
-        self.up("down", "--all", ok=False)
-        shutil.rmtree(self.home, ignore_errors=True)
-
-    def tail(self, lines=40):
-        text = "".join(p.read_text(errors="replace") for p in self.home.rglob("log") if p.is_file())
-        return "\n".join(text.splitlines()[-lines:])
-
-
-class RootlessUser(LocalCluster):
-    """Has an account and subordinate IDs, which exist only in the test's mount namespace."""
-
-    def __init__(self, uid, first_subordinate):
-        super().__init__(uid)
-        self.first_subordinate = first_subordinate
         self.clusters = self.data / "skiff/clusters"
-        for name, line in (
-            ("passwd", f"user{uid}:x:{uid}:{uid}::{self.home}:/bin/sh"),
-            ("subuid", f"user{uid}:{first_subordinate}:65536"),
-            ("subgid", f"user{uid}:{first_subordinate}:65536"),
-        ):
-            (self.home / name).write_text(harness.text_of(f"/etc/{name}") + line + "\n")
-            (self.home / name).chmod(0o644)
-            subprocess.run(["mount", "--bind", self.home / name, f"/etc/{name}"], check=True)
+        self.env = {"HOME": str(self.home), "XDG_DATA_HOME": str(self.data), "PATH": os.environ["PATH"]}
+        self.options = {"env": self.env, "cwd": self.home, "user": uid, "group": uid, "extra_groups": []}  # for Popen
+        self.binary = self.copy(SKIFF, "skiff")
+        self.config = self.write(".kube/config", THEIRS, 0o600)
+        sandbox.logs.append(self.log)
+        if uid == 0:
+            self.env["SKIFF_CLUSTERS"] = str(self.clusters)  # the default is outside the sandbox
+            sandbox.cleanup.callback(self.skiff, "down --all", ok=False)  # for the cgroups
+        elif self.run("unshare", "-Ur", "true", ok=False).returncode != 0:
+            pytest.skip("this machine gives users no namespaces")
+        if subuid:
+            for path, line in (
+                ("/etc/passwd", f"x:{uid}:{uid}::{self.home}:/bin/sh"),
+                ("/etc/subuid", f"{subuid}:65536"),
+                ("/etc/subgid", f"{subgid or subuid}:65536"),
+            ):
+                replace_host_file(path, f"{text_of(path)}user{uid}:{line}\n")
 
-    def at_once(self, *commands):
-        """Runs skiff commands in parallel. Returns the exit code and output of each."""
-        started = [self.spawn(*command.split()) for command in commands]
-        outputs = [process.communicate(timeout=300)[0] for process in started]
-        return [(process.returncode, text) for process, text in zip(started, outputs)]
+    def write(self, name, text, mode=0o644):
+        """Writes a file in the home directory, and returns its path."""
+        path = self.home / name
+        if not path.parent.exists():
+            self.run("mkdir", "-p", path.parent)
+        path.write_text(text)
+        path.chmod(mode)
+        os.chown(path, self.uid, self.uid)
+        return path
 
-    def on(self, cluster, *args, **kwargs):
-        return self.run(self.kubectl_file, "--context", f"skiff-{cluster}", *args, **kwargs)
+    def copy(self, program, name):
+        """The user may be unable to read the checkout."""
+        return shutil.copyfile(program, self.write(name, "", 0o700))
 
-    def apply(self, cluster, *objects, **kwargs):
-        texts = [o if isinstance(o, str) else json.dumps(o) for o in objects]
-        (self.home / "manifest.yaml").write_text("\n---\n".join(texts))
-        return self.on(cluster, "apply", "-f", "manifest.yaml", **kwargs)
+    def log(self):
+        return "".join(path.read_text(errors="replace") for path in self.clusters.rglob("log") if path.is_file())
+
+    def run(self, *args, **options):
+        return run(*args, **{**self.options, **options})
+
+    def skiff(self, line, *args, **options):
+        return self.run(self.binary, *shlex.split(line), *args, **options)
+
+    def refused(self, line, *args):
+        """Expects a skiff command to fail, and returns its standard error."""
+        done = self.skiff(line, *args, ok=False)
+        assert done.returncode == 1, done
+        return done.stderr
+
+    def spawn(self, line):
+        output = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+        return subprocess.Popen([self.binary, *shlex.split(line)], **output, **self.options)
+
+    def at_once(self, *lines, ok=True):
+        """Runs skiff commands in parallel, and returns a CompletedProcess for each."""
+        results = []
+        for process in [self.spawn(line) for line in lines]:
+            output = process.communicate(timeout=300)
+            results.append(subprocess.CompletedProcess(process.args, process.returncode, *output))
+        assert not ok or all(done.returncode == 0 for done in results), results
+        return results
+
+    @functools.cached_property
+    def _kubectl(self):
+        return self.copy(tools.kubectl(), "kubectl")
+
+    def kubectl(self, line, *args, **options):
+        return self.run(self._kubectl, *shlex.split(line), *args, **options)
+
+    def api(self, cluster="default"):
+        """A new client for the cluster's context in the user's kubeconfig."""
+        return Api.from_kubeconfig(self.config, "skiff" if cluster == "default" else f"skiff-{cluster}")
+
+    def listed(self):
+        """The output of `skiff ls`, by the clusters' names."""
+        return {cluster["name"]: cluster for cluster in json.loads(self.skiff("ls -o json").stdout)}
+
+    def port(self, cluster, name):
+        """Waits for the host's port that leads to `name`, such as "default/web:80"."""
+        found = wait_for(name, lambda: [port for port in self.listed()[cluster]["ports"] if port["name"] == name])
+        return int(found[0]["address"].rpartition(":")[2])
+
+    def load(self, *layers, name=BUSYBOX, command=("sh",), **settings):
+        """Like Node.load(), for the current cluster."""
+        archive = self.write("image.tar", "")
+        images.docker_archive(archive, name, command, layers=[images.busybox_rootfs(), *layers], **settings)
+        self.skiff("image import", archive)
+        return name
+
+
+def replace_host_file(path, text):
+    """Only the sandbox sees the change."""
+    file = sandbox.directory() / "file"
+    file.write_text(text)
+    file.chmod(0o644)
+    sandbox.call("mount", file, path, None, sandbox.MS_BIND, None)
+
+
+def request(port, path="/", method="GET", body=None, address="127.0.0.1", **headers):
+    """Returns the unread response to a plain HTTP request. The names of `headers` have underscores for dashes."""
+    connection = http.client.HTTPConnection(address, port, timeout=30)
+    connection.request(method, path, body, {name.replace("_", "-"): value for name, value in headers.items()})
+    return connection.getresponse()
+
+
+def fetch(*args, **options):
+    """Like request(), but returns the text if the status is 200. Otherwise, it returns the status, or 0 for no response."""
+    try:
+        response = request(*args, **options)
+        return response.read().decode().strip() if response.status == 200 else response.status
+    except (OSError, http.client.HTTPException):
+        return 0

@@ -1,18 +1,21 @@
 """Machines to install skiff on: processes with a network, a host name, and an /etc, /usr/local, /run and /var/lib/skiff of their own."""
-import contextlib
+import functools
+import itertools
 import os
 import pathlib
 import re
 import shutil
-import signal
 import subprocess
 import sys
-import tempfile
 
-import harness
-from harness import check
+import sandbox
+import tools
+from api import Api
+from common import ROOT, SKIFF, run, sh
+from networks import BRIDGE_MAC, Network
+from private_host import enter_cgroup_namespace
 
-SKIFF = os.environ.get("SKIFF", str(harness.ROOT / "build" / "skiff"))
+INSTALLED = "/usr/local/bin/skiff"
 
 
 def systemctl(home):
@@ -48,10 +51,10 @@ def docker(home):
     return f"""#!{sys.executable}
 import pathlib, sys
 sys.path.insert(0, "{pathlib.Path(__file__).parent}")
-import harness
+import images
 if sys.argv[1] == "save":
     archive = pathlib.Path("{home}/image.tar")
-    harness.docker_archive(archive, sys.argv[2], ["httpd", "-f", "-p", "8000", "-h", "/www"])
+    images.docker_archive(archive, sys.argv[2], ["httpd", "-f", "-p", "8000", "-h", "/www"])
     sys.stdout.buffer.write(archive.read_bytes())
 """
 
@@ -85,25 +88,27 @@ skiff() {
 
 
 class ShellUser:
-    """A shell session. Variables exported by one code block are visible to later ones."""
+    """A shell session. Variables exported by one script are visible to later ones."""
 
-    def __init__(self, uid=0, prefix=()):
-        self.home = pathlib.Path(tempfile.mkdtemp(prefix="skiff-doc-"))
-        self.uid, self.prefix = uid, list(prefix)
+    def __init__(self, uid=0):
+        enter_cgroup_namespace()  # nodes with the default data directory would share a cgroup with other sandboxes
+        self.uid, self.home = uid, sandbox.directory()
+        self.prefix = ["setpriv", f"--reuid={uid}", f"--regid={uid}", "--clear-groups"]
         programs = self.home / "bin"
         programs.mkdir()
         shutil.copy(SKIFF, programs / "skiff")
-        shutil.copy(harness.tools_dir() / "kubectl", programs / "kubectl")
+        shutil.copy(tools.kubectl(), programs)
         (programs / "docker").write_text(docker(self.home))
         (programs / "systemctl").write_text(systemctl(self.home))
         (programs / "k3s-killall.sh").write_text("#!/bin/sh\n")
-        shutil.copytree(harness.ROOT / "configs", self.home / "configs")
+        shutil.copytree(ROOT / "configs", self.home / "configs")
         for path in [self.home, *self.home.rglob("*")]:
             os.chown(path, uid, uid)
             path.chmod(0o700)
+        sandbox.logs.append(self.home / "log")
 
-    def shell(self, text, seconds=120):
-        """Runs a script and returns its standard output. Raises Failure if a command fails."""
+    def shell(self, text, seconds=180):
+        """Runs a script and returns its standard output. Every command must succeed."""
         state = self.home / "exported"
         script = f"{SHELL_PRELUDE}\n[ ! -f {state} ] || . {state}\nset -e\n{text}\nexport -p > {state}\n"
         env = {
@@ -112,27 +117,9 @@ class ShellUser:
             "PATH": f"{self.home}/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
             "SKIFF_CLUSTERS": str(self.home / "clusters"),
         }
-        more = {} if self.prefix else {"user": self.uid, "group": self.uid, "extra_groups": []}
-        done = subprocess.run(
-            [*self.prefix, "bash", "-c", script],
-            capture_output=True,
-            text=True,
-            env=env,
-            timeout=seconds,
-            cwd=self.home,
-            stdin=subprocess.DEVNULL,
-            **more,
-        )
+        done = run(*self.prefix, "bash", "-c", script, env=env, timeout=seconds, cwd=self.home, ok=False)
         assert done.returncode == 0, f"{text}\n--- output\n{done.stdout}{done.stderr}"
         return done.stdout
-
-    def tail(self, lines=40):
-        text = "".join(p.read_text(errors="replace") for p in self.home.rglob("log") if p.is_file())
-        return "\n".join(text.splitlines()[-lines:])
-
-    def remove(self):
-        self.shell("skiff down --all || true")
-        shutil.rmtree(self.home, ignore_errors=True)
 
 
 PREPARE = """
@@ -151,35 +138,43 @@ mkdir -p /run/systemd/system /etc/systemd/system
 """
 
 
-class Machine(ShellUser):
-    """One of several on a bridge, called `machines`, in this network namespace."""
+@functools.cache
+def _bridge():
+    """Creates it at the first call. Returns the numbers for its machines."""
+    sh(f"ip link add machines address {BRIDGE_MAC} up type bridge && ip address add 10.78.0.254/24 dev machines")
+    return itertools.count(1)
 
-    def __init__(self, name, number):
+
+class Machine(ShellUser):
+    """One of several on a bridge in the sandbox."""
+
+    def __init__(self, name):
         super().__init__()
-        self.ip = f"10.78.0.{number}"
-        self.space = f"skdoc-{os.getpid()}-{name}"
-        run = lambda *args: subprocess.run(args, check=True, capture_output=True)  # noqa: E731
-        run("ip", "netns", "add", self.space)
-        run("ip", "link", "add", f"to-{name}", "type", "veth", "peer", "name", "eth0", "netns", self.space)
-        run("ip", "link", "set", f"to-{name}", "master", "machines", "up")
-        for args in (
-            f"addr add {self.ip}/24 dev eth0",
-            "link set eth0 up",
-            "link set lo up",
-            "route add default via 10.78.0.254",
-        ):
-            run("ip", "-n", self.space, *args.split())
+        number = next(_bridge())
+        self.ip, self.network = f"10.78.0.{number}", Network.create()
+        sh(f"ip link add to-{number} master machines up type veth peer name eth0 netns {self.network.name}")
+        self.network.add_address("eth0", f"{self.ip}/24")
+        self.network.sh("ip route add default via 10.78.0.254")
         self.boot(name)
 
     def boot(self, name):
-        script = PREPARE.format(name=name, home=self.home) + "echo ready; exec sleep infinity"
-        self.holder = subprocess.Popen(
-            ["ip", "netns", "exec", self.space, "unshare", "--mount", "--uts", "bash", "-c", script],
-            stdout=subprocess.PIPE,
-            text=True,
-        )
-        assert self.holder.stdout.readline() == "ready\n", f"{name} failed to boot"
-        self.prefix = ["nsenter", "-t", str(self.holder.pid), "-m", "-n", "-u", f"--wd={self.home}"]
+        self.pid = self._unshare(PREPARE.format(name=name, home=self.home) + "echo ready; exec sleep infinity")
+        self.prefix = ["nsenter", "-t", str(self.pid), "-m", "-n", "-u", f"--wd={self.home}"]
+
+    def _unshare(self, script, *flags, prefix=()):
+        """Returns the process ID once the script is ready."""
+        command = [*prefix, "ip", "netns", "exec", self.network.name, "unshare", "--mount", "--uts", *flags]
+        self._holder = subprocess.Popen([*command, "bash", "-c", script], stdout=subprocess.PIPE, text=True)
+        assert self._holder.stdout.readline() == "ready\n", "the machine failed to boot"
+        return self._holder.pid
+
+    def api(self):
+        """A new client of the server that is installed here."""
+        return Api.from_kubeconfig(f"/proc/{self.pid}/root/var/lib/skiff/kubeconfig", network=self.network)
+
+    def join_flags(self):
+        """Creates a token, and returns the flags to join this server with it."""
+        return f"--server https://{self.ip}:6443 --token {token_in(self.shell('skiff token create'))}"
 
     def shims(self):
         """Of the pods on this machine."""
@@ -190,52 +185,9 @@ class Machine(ShellUser):
             except OSError:
                 return None  # it has ended
 
-        every = subprocess.run(["pgrep", "-x", "skiff-shim"], capture_output=True, text=True).stdout.split()
-        return [int(pid) for pid in every if run_of(pid) == run_of(self.holder.pid)]
-
-    def remove(self):
-        try:
-            self.shell("systemctl stop skiff; skiff uninstall || true")
-        finally:
-            left = subprocess.run(["ip", "netns", "pids", self.space], capture_output=True, text=True).stdout.split()
-            for pid in {*map(int, left), *self.shims()}:
-                with contextlib.suppress(ProcessLookupError):
-                    os.kill(pid, signal.SIGKILL)
-            self.holder.wait()
-            subprocess.run(["ip", "netns", "del", self.space])
-            shutil.rmtree(self.home, ignore_errors=True)
+        every = run("pgrep", "-x", "skiff-shim", ok=False).stdout.split()
+        return [int(pid) for pid in every if run_of(pid) == run_of(self.pid)]
 
 
-def make_bridge():
-    for args in (
-        f"link add machines address {harness.BRIDGE_MAC} type bridge",
-        "addr add 10.78.0.254/24 dev machines",
-        "link set machines up",
-    ):
-        subprocess.run(["ip", *args.split()], check=True)
-
-
-typed = set()  # the (document, user) pairs whose code blocks were run
-
-
-def marked(document):
-    """The code blocks that stand below a mark <!-- run: PERSON ... -->, each with its users."""
-    found = re.findall(
-        r"^<!-- run: ([\w ]+) -->\n```[^\n]*\n(.*?)^```", (harness.ROOT / document).read_text(), flags=re.M | re.S
-    )
-    return [(users.split(), block) for users, block in found]
-
-
-def blocks(document, user):
-    """Returns the document's code blocks for this user."""
-    mine = [block for users, block in marked(document) if user in users]
-    assert mine, f"{document} has nothing for {user} to run"
-    typed.add((document, user))
-    return mine
-
-
-def left_out():
-    """Returns the (document, user) pairs whose code blocks were not run."""
-    documents = [harness.ROOT / "README.md", *(harness.ROOT / "docs").rglob("*.md")]
-    names = [str(path.relative_to(harness.ROOT)) for path in documents]
-    return {(name, user) for name in names for users, _ in marked(name) for user in users} - typed
+def token_in(text):
+    return re.search(r"^skiff10::\S+$", text, re.M)[0]

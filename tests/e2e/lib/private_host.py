@@ -1,13 +1,15 @@
-"""Turns this process into a host of its own, whose whole state can be compared. Call it in the harness's namespaces."""
+"""Turns a sandbox into a host of its own, whose whole state can be compared."""
 import contextlib
+import functools
 import hashlib
 import json
 import os
 import pathlib
 import re
+import tempfile
 
-from harness import check
-from node_network import libc, sh
+import sandbox
+from common import sh
 
 HOME = pathlib.Path("/media")  # for the test's own files; not compared
 OVERLAID = ("/etc", "/usr", "/opt", "/srv", "/root", "/home", "/tmp", "/var")
@@ -42,6 +44,17 @@ def describe(path):
     return f"{status.st_mode:o} {status.st_uid}:{status.st_gid} {content}"
 
 
+def _create_cgroup(controllers, parent):
+    """Returns a path to the sandbox's new cgroup in one hierarchy."""
+    place = sandbox.directory()
+    mount_hierarchy(controllers, place)
+    group = pathlib.Path(f"/proc/self/fd/{os.open(f'{place}{parent}', os.O_RDONLY)}", sandbox.name)
+    sandbox.call("umount2", place, sandbox.MNT_DETACH)  # a kubelet would use this mount
+    sandbox.remove_cgroup_later(f"{parent}/{sandbox.name}".lstrip("/"))
+    group.mkdir()
+    return group
+
+
 class Cpuset:
     """A cpuset cgroup for this process. Kubelet and containerd need that controller, which PrivateHost leaves out in cgroup v1."""
 
@@ -49,69 +62,41 @@ class Cpuset:
         self.own = re.search(r"^\d+:cpuset:(.*)", pathlib.Path("/proc/self/cgroup").read_text(), re.M)
         if not self.own:
             return
-        mount_hierarchy("cpuset", "/mnt")
-        self.parent = pathlib.Path(f"/proc/self/fd/{os.open('/mnt' + self.own[1], os.O_RDONLY)}")
-        sh("umount --lazy /mnt")  # the kubelet would use this mount
-        self.group = self.parent / f"skiff-e2e-host-{os.getpid()}"
-        self.group.mkdir()
+        group = _create_cgroup("cpuset", self.own[1])
         for name in "cpuset.cpus", "cpuset.mems":
-            (self.group / name).write_text((self.parent / name).read_text())
-        (self.group / "cgroup.procs").write_text("0")
-
-    def remove(self):
-        if self.own:
-            (self.parent / "cgroup.procs").write_text("0")
-            for directory, _, _ in os.walk(self.group, topdown=False):
-                os.rmdir(directory)
+            (group / name).write_text((group.parent / name).read_text())
+        (group / "cgroup.procs").write_text("0")
 
 
-class PrivateCgroups:
+@functools.cache
+def enter_cgroup_namespace():
+    """Makes a new cgroup the root of every hierarchy, with this process in a scope, as under systemd.
+
+    Returns the commands that mount the hierarchies in /sys/fs/cgroup."""
+    groups, commands = [], ["mount -t tmpfs -o mode=755 tmpfs /sys/fs/cgroup"]
+    for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines():
+        _, controllers, own = line.split(":", 2)
+        if controllers != "cpuset":  # it needs CPUs assigned
+            # In v2, a cgroup with processes passes no controllers on.
+            groups.append(_create_cgroup(controllers, own if controllers else "/"))
+            (groups[-1] / "cgroup.procs").write_text("0")
+            name = controllers.removeprefix("name=") or "unified"
+            commands.append(mount_command(controllers, f"/sys/fs/cgroup/{name}"))
+    sandbox.call("unshare", CLONE_NEWCGROUP)
+    for group in groups:
+        (group / "test.scope").mkdir()
+        (group / "test.scope/cgroup.procs").write_text("0")
+    return " && ".join(commands)
+
+
+class PrivateHost:
+    """The sandbox's temporary directory stays as it is, and is not compared."""
+
     def __init__(self):
         sh(f"mount --make-rprivate / && mount -t tmpfs tmpfs {HOME}")
         self.inherited_mounts = set(mount_table())  # other tests can remove these
-        self.group = f"skiff-e2e-host-{os.getpid()}"
-        self.parents = []  # descriptors: the cgroup that holds self.group, and the one that this process came from
-        self.enter_cgroups()
-
-    def enter_cgroups(self):
-        """Makes a new cgroup the root of every hierarchy, with this process in a scope, as under systemd."""
-        memberships = [line.split(":", 2)[1:] for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines()]
-        memberships = [
-            (controllers, path) for controllers, path in memberships if controllers != "cpuset"
-        ]  # it needs CPUs assigned
-        for controllers, path in memberships:
-            mount_hierarchy(controllers, f"{HOME}/cgroup")
-            own = f"{HOME}/cgroup{path}"
-            parent = own if controllers else f"{HOME}/cgroup"  # in v2, a cgroup with processes passes no controllers on
-            self.parents.append([os.open(directory, os.O_RDONLY) for directory in (parent, own)])
-            os.makedirs(f"{parent}/{self.group}/test.scope")
-            pathlib.Path(f"{parent}/{self.group}/cgroup.procs").write_text("0")
-            sh(f"umount --lazy {HOME}/cgroup")
-        assert libc.unshare(CLONE_NEWCGROUP) == 0, "unshare"
-        sh("mount -t tmpfs tmpfs /sys/fs/cgroup")
-        self.hierarchies = {
-            "/sys/fs/cgroup/" + (controllers.removeprefix("name=") or "unified"): controllers
-            for controllers, _ in memberships
-        }
-        sh(self.mount_commands())
-        for place in self.hierarchies:
-            pathlib.Path(f"{place}/test.scope/cgroup.procs").write_text("0")
-
-    def mount_commands(self):
-        return " && ".join(mount_command(controllers, place) for place, controllers in self.hierarchies.items())
-
-    def remove(self):
-        """The test's processes must have ended."""
-        for parent, own in self.parents:
-            with contextlib.suppress(OSError):
-                pathlib.Path(f"/proc/self/fd/{own}/cgroup.procs").write_text("0")
-                for directory, _, _ in os.walk(f"/proc/self/fd/{parent}/{self.group}", topdown=False):
-                    os.rmdir(directory)
-
-
-class PrivateHost(PrivateCgroups):
-    def __init__(self):
-        super().__init__()
+        sh(enter_cgroup_namespace())
+        scratch = os.open(tempfile.gettempdir(), os.O_RDONLY)
         for place in filter(os.path.isdir, OVERLAID):
             sh(
                 f"mkdir -p {HOME}/lower{place} {HOME}/upper{place} {HOME}/work{place} && mount --bind {place} {HOME}/lower{place}"
@@ -120,6 +105,7 @@ class PrivateHost(PrivateCgroups):
             )
         for place in EMPTIED:
             sh(f"mount -t tmpfs -o mode=755 tmpfs {place}")
+        sandbox.call("mount", f"/proc/self/fd/{scratch}", tempfile.gettempdir(), None, sandbox.MS_BIND, None)
 
     @staticmethod
     def processes():
