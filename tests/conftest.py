@@ -1,6 +1,7 @@
 """Selects, orders and reports the tests. See "Testing" in CONTRIBUTING.md."""
 import collections
 import os
+import pathlib
 import re
 
 import pytest
@@ -15,7 +16,14 @@ def pytest_addoption(parser):
     parser.addoption("--full", action="store_true", help="also run the tests that are marked `full`")
     parser.addoption("--match", default="", metavar="REGEX", help="select by name: unit.store, e2e.up.test_NAME")
     parser.addoption("--strict-skips", action="store_true", help="fail for a skip that skips/allowed.txt does not list")
+    parser.addoption("--upstream", type=pathlib.Path, metavar="DIR", help="test kube-apiserver and etcd from DIR")
+    parser.addoption("--rlimit", action="store_true", help="e2e.memory_limit: use RLIMIT_DATA instead of a cgroup")
+    parser.addoption("--record", action="store_true", help="write the recordings that a test compares with")
+    parser.addoption("--upgrade-controller", metavar="DIR", help="for e2e.fleet_upgrade: the built controller")
     parser.addoption("--reverse", action="store_true", help="run each module backwards, to find dependent tests")
+    parser.addoption("--raft", type=int, default=0, metavar="N", help="e2e.linearizability: N random faults with Raft")
+    parser.addoption("--etcd", type=int, default=0, metavar="N", help="e2e.linearizability: N random faults with etcd")
+    parser.addoption("--every-fsync", action="store_true", help="e2e.first_start_power_cuts: cut at each fsync")
 
 
 def pytest_configure(config):

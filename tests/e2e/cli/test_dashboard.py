@@ -1,5 +1,4 @@
 """docs/guides/dashboard.md in a real browser: every view, and what must not get in. The flows are in dashboard/flows.mjs."""
-import http.client
 import json
 import os
 import pathlib
@@ -7,58 +6,20 @@ import re
 import shutil
 import socket
 import subprocess
-import sys
-import tempfile
-import unittest.mock
 
-import harness
-from harness import Cluster, check, skip, wait_for
-from local_clusters import LocalCluster
+import pytest
 
-WEB = harness.ROOT / "web"
+import sandbox
+import tools
+from common import ROOT, SKIFF, run, text_of, wait_for
+from local_clusters import LocalUser, request
+from manifests import deployment, manifest, service
+
+pytestmark = pytest.mark.long
+WEB = ROOT / "web"
 FLOWS = pathlib.Path(__file__).with_name("dashboard") / "flows.mjs"
-CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
-
-if not (WEB / "node_modules" / "playwright-core").exists():
-    raise harness.Failure("failed to find web/node_modules: npm could not download the packages during the build")
-if CHROMIUM is None:
-    skip("needs Chromium: Debian's package chromium")
-harness.fetch_kubectl()
-harness.enter_namespace()
-
-
-def unit_tests():
-    """Pure TypeScript, with node's own runner; and the types of everything."""
-    with tempfile.TemporaryDirectory() as out:
-        tests = [str(p) for p in sorted((WEB / "test").glob("*.test.ts"))]
-        subprocess.run(
-            [
-                str(WEB / "node_modules/.bin/esbuild"),
-                *tests,
-                "--bundle",
-                "--platform=node",
-                "--format=esm",
-                f"--outdir={out}",
-                "--out-extension:.js=.mjs",
-                "--log-level=warning",
-            ],
-            check=True,
-        )
-        done = subprocess.run(
-            ["node", "--test", *map(str, pathlib.Path(out).glob("*.mjs"))], capture_output=True, text=True
-        )
-        assert done.returncode == 0, done.stdout[-3000:]
-    done = subprocess.run(
-        ["node", "node_modules/typescript/bin/tsc", "--noEmit"], cwd=WEB, capture_output=True, text=True
-    )
-    assert done.returncode == 0, done.stdout[-3000:]
-
-
+NODES = "/api/v1/nodes"
 APPS = """
-apiVersion: v1
-kind: Namespace
-metadata: {name: shop}
----
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: web, namespace: shop}
@@ -83,10 +44,6 @@ apiVersion: v1
 kind: Pod
 metadata: {name: giant, namespace: shop}
 spec: {containers: [{name: giant, image: skiff/demo, resources: {requests: {cpu: "500"}}}]}
----
-apiVersion: v1
-kind: Namespace
-metadata: {name: broken}
 ---
 apiVersion: v1
 kind: Pod
@@ -115,10 +72,6 @@ spec:
     schema: {openAPIV3Schema: {type: object, properties: {spec: {type: object, properties: {home: {type: string}}}}}}
 """
 DETAILS = """
-apiVersion: v1
-kind: Namespace
-metadata: {name: details}
----
 apiVersion: v1
 kind: Secret
 metadata: {name: login, namespace: details}
@@ -162,281 +115,243 @@ kind: Boat
 metadata: {name: heron, namespace: shop}
 spec: {home: Lisbon}
 """
+CHART = {
+    "Chart.yaml": "{apiVersion: v2, name: banner, version: 1.2.3, appVersion: v9}",
+    "values.yaml": "text: hello\nfont: {size: 12}\n",
+    "templates/map.yaml": "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: banner-text\ndata:\n  text: {{ .Values.text }}\n",
+}
 
 
-class Open:
+class Page:
     """Runs `skiff open` as an interactive user would."""
 
-    def __init__(self, cluster, *flags, env=None, browser=False):
-        selection = [] if env else ["--kubeconfig", str(cluster.kubeconfig)]
-        self.process = subprocess.Popen(
-            [cluster.skiff, "open", *([] if browser else ["--no-browser"]), *selection, *flags],
-            env=env,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
-            text=True,
-        )
+    def __init__(self, *flags, env=None):
+        options = {"env": env, "stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL, "text": True}
+        self.process = subprocess.Popen([SKIFF, "open", *flags], **options)
         text = ""
-        while not (found := re.search(r"http://(\S+):(\d+)/#key=(\w+)", text)):
+        while not (found := re.search(r"http://\S+:(\d+)/#key=(\w+)", text)):
             line = self.process.stdout.readline()
             assert line, "skiff open ended: " + text
             text += line
-        self.link, self.host, self.port, self.key = found.group(0), found.group(1), int(found.group(2)), found.group(3)
+        self.link, self.port, self.key, self.headers = found[0], int(found[1]), found[2], {}
 
-    def request(self, path, method="GET", body=None, **headers):
-        """Status and text; headers with underscores for dashes."""
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=10)
-        fields = {name.replace("_", "-"): value for name, value in headers.items()}
-        connection.request(method, path, body=body, headers=fields)
-        response = connection.getresponse()
-        text = response.read()
-        connection.close()
-        return response.status, response.headers, text
+    def __enter__(self):
+        return self
 
-    def end(self):
+    def __exit__(self, *_):
         self.process.terminate()
-        assert self.process.wait(10) == 0, "skiff open did not end well"
+        assert self.process.wait(10) == 0
+
+    def request(self, *args, **headers):
+        return request(self.port, *args, **self.headers, **headers)
+
+    def call(self, name, /, **params):
+        return self.request("/page/" + name, "POST", json.dumps(params))
+
+    def result(self, name, /, **params):
+        response = self.call(name, **params)
+        assert response.status == 200, response.read()
+        return json.load(response)
+
+    def log_in(self):
+        self.headers["Authorization"] = "Bearer " + self.result("session", key=self.key)["token"]
 
 
-def hostile(cluster, page):
-    """Sends requests that must be rejected, and that a browser would not send."""
-    nodes = "/api/v1/nodes"
-    assert page.request(nodes)[0] == 401, "no token"
-    assert page.request(nodes, Authorization="Bearer " + page.key)[0] == 401, "the link's key is no token"
-    status, headers, _ = page.request("/")
-    assert status == 200 and "default-src 'none'" in headers["Content-Security-Policy"], str(headers)
-    assert "Set-Cookie" not in headers, "a cookie"
-    assert page.request("/", Host=f"harbor.example:{page.port}")[0] == 403, "a name that somebody points at this machine"
+@pytest.fixture
+def page(server):
+    with Page("--no-browser", "--kubeconfig", server.kubeconfig) as page:
+        yield page
 
+
+@pytest.fixture(scope="module")
+def shop(server):
+    server.api.create_namespace("shop")
+    server.api.create_namespace("broken")
+    server.api.create(APPS, BOAT)
+    server.api.wait_rollout("deployment", "web", namespace="shop")
+    return server.api.in_namespace("shop")
+
+
+@pytest.fixture
+def packages():
+    assert (WEB / "node_modules/playwright-core").exists(), "npm could not download the packages during the build"
+    return WEB / "node_modules"
+
+
+@pytest.fixture
+def browse(packages, tmp_path):
+    chromium = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
+    if chromium is None:
+        pytest.skip("needs Chromium: Debian's package chromium")
+
+    def run_flows(page, *only, **variables):
+        env = dict(os.environ, HOME=str(tmp_path), **variables)
+        done = run("node", FLOWS, WEB, chromium, tmp_path, page.link, *only, env=env, timeout=500, ok=False)
+        assert done.returncode == 0, done.stdout + done.stderr
+
+    return run_flows
+
+
+def test_the_unit_tests_pass(packages, tmp_path):
+    flags = "--bundle --platform=node --format=esm --out-extension:.js=.mjs --log-level=warning".split()
+    run(packages / ".bin/esbuild", *WEB.glob("test/*.test.ts"), *flags, f"--outdir={tmp_path}")
+    run("node", "--test", *tmp_path.glob("*.mjs"))
+
+
+@pytest.mark.full
+def test_the_types_are_right(packages):
+    run("node", packages / "typescript/bin/tsc", "--noEmit", cwd=WEB, timeout=None)
+
+
+def test_only_the_page_is_served_without_a_token(page):
+    assert page.request(NODES).status == 401
+    assert page.request(NODES, Authorization="Bearer " + page.key).status == 401
+    response = page.request("/")
+    assert response.status == 200 and "default-src 'none'" in response.headers["Content-Security-Policy"]
+    assert "Set-Cookie" not in response.headers
+    assert page.request("/", Host=f"harbor.example:{page.port}").status == 403
+
+
+def test_a_link_begins_one_session_and_not_from_the_page_of_a_pod(page):
     key = json.dumps({"key": page.key})
-    foreign = page.request("/page/session", "POST", key, Origin="http://127.0.0.1:30080")[0]
-    assert foreign == 403, "a pod's page on a node port may not begin a session"
-    status, _, text = page.request("/page/session", "POST", key)
-    assert status == 200, text
-    token = "Bearer " + json.loads(text)["token"]
-    assert page.request("/page/session", "POST", key)[0] == 401, "a link works twice"
-    assert page.request("/page/session", "POST", "{")[0] == 400, "no document"
+    assert page.request("/page/session", "POST", key, Origin="http://127.0.0.1:30080").status == 403
+    assert page.request("/page/session", "POST", key).status == 200
+    assert page.request("/page/session", "POST", key).status == 401
+    assert page.request("/page/session", "POST", "{").status == 400
 
-    assert page.request(nodes, Authorization=token)[0] == 200, "the token"
-    assert page.request(nodes, Authorization=token, Origin="http://127.0.0.1:30080")[0] == 403, "another origin with the token"
-    assert page.request(nodes, Authorization=token, Sec_Fetch_Site="cross-site")[0] == 403, "another site"
-    for path in (
-        "/api/v1/namespaces/shop/services/web:80/proxy/",
-        "/api/v1/namespaces/shop/services/web:80/%70roxy/",
-        "/api/v1/nodes/x/proxy/metrics",
-    ):
-        assert page.request(path, Authorization=token)[0] == 403, "a pod's page below the page's own address: " + path
-    for path in ("/nothing", "/page/nothing"):
-        assert page.request(path, Authorization=token)[0] in (400, 404), path
-    # The headers prevent a browser from rendering any response as a page.
-    _, headers, _ = page.request(nodes, Authorization=token)
-    assert headers["X-Content-Type-Options"] == "nosniff" and "sandbox" in headers["Content-Security-Policy"], str(headers)
 
-    def call(name, /, **params):
-        status, _, text = page.request("/page/" + name, "POST", json.dumps(params), Authorization=token)
-        return status, json.loads(text)
+def test_a_token_is_useless_to_other_origins(page):
+    page.log_in()
+    assert page.request(NODES).status == 200
+    assert page.request(NODES, Origin="http://127.0.0.1:30080").status == 403
+    assert page.request(NODES, Sec_Fetch_Site="cross-site").status == 403
 
+
+def test_no_other_content_is_rendered_in_the_dashboards_origin(page, shop):
+    page.log_in()
+    web = "/api/v1/namespaces/shop/services/web:80"
+    for path in f"{web}/proxy/", f"{web}/%70roxy/", f"{NODES}/x/proxy/metrics":
+        assert page.request(path).status == 403
+    for path in "/nothing", "/page/nothing":
+        assert page.request(path).status in (400, 404)
+    headers = page.request(NODES).headers
+    assert headers["X-Content-Type-Options"] == "nosniff" and "sandbox" in headers["Content-Security-Policy"]
+
+
+def test_a_forward_is_for_its_user_and_has_another_origin(page, shop):
     web = {"namespace": "shop", "name": "web", "service": True, "port": 80}
-    assert page.request("/page/forward", "POST", json.dumps(web))[0] == 401, "a forward without a token"
-    for wrong, status in (({"port": 70000}, 400), ({"name": ""}, 400), ({"name": "absent"}, 404)):
-        assert call("forward", **web | wrong)[0] == status, str(wrong)
-    address = call("forward", **web)[1][0]["address"]
-    assert not address.startswith("127.0.0."), f"a workload shares its host with the dashboard: {address}"
-    for user, allowed in ((0, True), (12345, False)):
-        output = subprocess.run(["curl", "-s", "-m", "10", address], capture_output=True, text=True, user=user).stdout
-        assert output.startswith("web-") == allowed, f"user {user} got {output!r} from the forward"
-    assert page.request(nodes, Authorization=token, Origin="http://" + address)[0] == 403, "a forwarded page with the token"
+    assert page.call("forward", **web).status == 401
+    page.log_in()
+    for wrong, status in ({"port": 70000}, 400), ({"name": ""}, 400), ({"name": "absent"}, 404):
+        assert page.call("forward", **web | wrong).status == status
+    address = page.result("forward", **web)[0]["address"]
+    assert not address.startswith("127.0.0."), "a workload shares its host with the dashboard"
+
+    def answers(uid):
+        return run("curl", "-s", "-m", "10", address, user=uid, ok=False).stdout.startswith("web-")
+
+    wait_for("the pod to listen", lambda: answers(0))
+    assert not answers(12345)
+    assert page.request(NODES, Origin="http://" + address).status == 403
     host, port = address.split(":")
     with socket.create_connection((host, int(port)), timeout=10) as idle:
         idle.sendall(b"GET / HTTP/1.1\r\nHost: web\r\n\r\n")
         idle.recv(1)
-        assert call("forward", **web, stop=True)[1] == [], "the forward is still open"
+        assert page.result("forward", **web, stop=True) == []
         while idle.recv(1000):  # ends with the forward
             pass
-    assert call("forward", **web)[0] == 200, "skiff open must also end well with an open forward"
-    assert call("clusters")[1] == [] and call("switch", context="skiff")[0] == 404, "a switch to a cluster that is not local"
-
-    refused = cluster.skiff_command("open", "--address", "0.0.0.0", "--kubeconfig", str(cluster.kubeconfig), ok=False)
-    assert refused.returncode == 1 and "must be a loopback address" in refused.stderr, refused.stderr
+    page.result("forward", **web)  # skiff open must also end well with an open forward
 
 
-def browser_link_is_for_its_user(cluster):
+def test_there_is_no_switch_to_a_cluster_that_is_not_local(page):
+    page.log_in()
+    assert page.result("clusters") == [] and page.call("switch", context="skiff").status == 404
+
+
+def test_it_listens_only_on_loopback(server):
+    done = run(SKIFF, "open", "--address", "0.0.0.0", "--kubeconfig", server.kubeconfig, ok=False)
+    assert done.returncode == 1 and "must be a loopback address" in done.stderr
+
+
+def test_the_browsers_link_is_for_its_user(server):
     """Every user can read the arguments of xdg-open."""
 
     def log_in(key, uid):
         os.seteuid(uid)
         try:
-            return page.request("/page/session", "POST", json.dumps({"key": key}))[0]
+            return page.call("session", key=key).status
         finally:
             os.seteuid(0)
 
-    with tempfile.TemporaryDirectory() as directory:
-        opener, link = pathlib.Path(directory, "xdg-open"), pathlib.Path(directory, "link")
-        opener.write_text(f'#!/bin/sh\necho "$1" > {link}\n')
-        opener.chmod(0o755)
-        link.touch()
-        with unittest.mock.patch.dict(os.environ, DISPLAY=":0", PATH=f"{directory}:{os.environ['PATH']}"):
-            page = Open(cluster, browser=True)
-        try:
-            key = wait_for("xdg-open", link.read_text).strip().partition("#key=")[2]
-            assert log_in(key, 65534) == 401, "another user logged in with the browser's link"
-            assert log_in(key, 0) == 200, "the browser's link"
-            assert log_in(page.key, 65534) == 200, "the printed link, as through another account's SSH tunnel"
-        finally:
-            page.end()
+    link = server.files / "link"
+    server.write("xdg-open", f'#!/bin/sh\necho "$1" > {link}\n').chmod(0o755)
+    env = dict(os.environ, DISPLAY=":0", PATH=f"{server.files}:{os.environ['PATH']}")
+    with Page("--kubeconfig", server.kubeconfig, env=env) as page:
+        key = wait_for("xdg-open", lambda: text_of(link)).strip().partition("#key=")[2]
+        assert log_in(key, 65534) == 401
+        assert log_in(key, 0) == 200
+        assert log_in(page.key, 65534) == 200, "the printed link, as through another account's SSH tunnel"
 
 
-def undo_finds_later_crds(cluster, page):
-    token = json.loads(page.request("/page/session", "POST", json.dumps({"key": page.key}))[2])["token"]
-
+def test_undo_finds_later_crds(api, page):
     def undo(created):
-        body = {"namespace": "later", "revision": int(created["metadata"]["resourceVersion"]), "dryRun": True}
-        status, _, text = page.request("/page/undo", "POST", json.dumps(body), Authorization="Bearer " + token)
-        assert status == 200, text
-        return json.loads(text)["text"]
+        revision = int(created["metadata"]["resourceVersion"])
+        return page.result("undo", namespace=api.namespace, revision=revision, dryRun=True)["text"]
 
-    undo(cluster.json("create", "namespace", "later"))
-    cluster.kubectl("apply", "-f", "-", stdin=APPS.split("---")[-1].replace("boat", "widget").replace("Boat", "Widget"))
-    widget = "apiVersion: harbor.example/v1\nkind: Widget\nmetadata: {name: sample, namespace: later}"
-    created = wait_for("the CRD", lambda: cluster.kubectl("create", "-f", "-", "-ojson", stdin=widget, ok=False).stdout)
-    cluster.kubectl("delete", "-f", "-", stdin=widget)
-    assert "sample" in undo(json.loads(created)), "the undo omits the custom resource"
+    page.log_in()
+    undo(api.get("namespace", api.namespace))
+    api.create(APPS.split("---")[-1].replace("boat", "widget").replace("Boat", "Widget"))
+    widget = api.create(manifest("Widget", "sample", "harbor.example/v1"))
+    api.delete("widget", "sample")
+    assert "sample" in undo(widget)
 
 
-def browse(link, *only):
-    with tempfile.TemporaryDirectory(prefix="skiff-e2e-browser-") as profile:
-        environment = dict(os.environ, HOME=profile)
-        done = subprocess.run(
-            ["node", str(FLOWS), str(WEB), CHROMIUM, profile, link, *only],
-            env=environment,
-            text=True,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            timeout=500,
-        )
-    print(done.stdout, flush=True)
-    assert done.returncode == 0, "a flow failed"
-
-
-def flows(cluster, page):
-    browse(page.link)
-    replicas = cluster.json("-n", "shop", "get", "deployment", "web")["spec"]["replicas"]
-    assert replicas == 2, f"the undo brought back {replicas} replicas"
-    assert cluster.json("-n", "shop", "get", "configmap", "settings")["data"]["colour"] == "red", "the namespace was not brought back"
-    left = [m["metadata"]["name"] for m in cluster.json("-n", "details", "get", "configmaps")["items"]]
-    assert left == ["batch-b", "batch-kept", "kube-root-ca.crt", "other"], f"other rows were deleted: {left}"
-    deployments = cluster.json("-n", "details", "get", "deployments")["items"]
-    restarted = [d["metadata"]["name"] for d in deployments if "annotations" in d["spec"]["template"]["metadata"]]
-    assert restarted == ["first", "third"], f"other rows were restarted: {restarted}"
-
-
-def restricted_user(cluster):
-    done = cluster.skiff_command(
-        "user", "add", "jane", "--role", "view", "--namespace", "shop", "--data-dir", str(cluster.data)
-    )
-    kubeconfig = cluster.data / "jane"
-    kubeconfig.write_text(done.stdout)
-    page = Open(cluster, "--kubeconfig", str(kubeconfig))
-    try:
-        browse(page.link, "reader")
-    finally:
-        page.end()
-
-
-def install_chart(cluster):
+def install_chart(server, shop):
     """Two revisions by the real Helm, and a record that it did not write."""
-    with tempfile.TemporaryDirectory() as home:
-        chart = pathlib.Path(home, "chart")
-        (chart / "templates").mkdir(parents=True)
-        (chart / "Chart.yaml").write_text("{apiVersion: v2, name: banner, version: 1.2.3, appVersion: v9}")
-        (chart / "values.yaml").write_text("text: hello\nfont: {size: 12}\n")
-        (chart / "templates/map.yaml").write_text(
-            "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: banner-text\ndata:\n  text: {{ .Values.text }}\n"
-        )
-        for text in ("first", "second"):
-            subprocess.run(
-                [
-                    harness.tools_dir() / "helm",
-                    "upgrade",
-                    "--install",
-                    "promo",
-                    chart,
-                    "-n",
-                    "shop",
-                    "--set",
-                    f"text={text}",
-                ],
-                check=True,
-                env={"HOME": home, "KUBECONFIG": str(cluster.kubeconfig)},
-                stdout=subprocess.DEVNULL,
-            )
-    cluster.apply(
-        {
-            "apiVersion": "v1",
-            "kind": "Secret",
-            "type": "helm.sh/release.v1",
-            "stringData": {"release": "nonsense"},
-            "metadata": {
-                "name": "damaged",
-                "namespace": "shop",
-                "labels": {"owner": "helm", "name": "damaged", "version": "1", "status": "failed"},
-            },
-        }
-    )
+    chart = sandbox.directory()
+    (chart / "templates").mkdir()
+    for name, text in CHART.items():
+        (chart / name).write_text(text)
+    env = {"HOME": server.files, "KUBECONFIG": server.kubeconfig}
+    for text in "first", "second":
+        run(tools.helm(), "upgrade", "--install", "promo", chart, "-n", "shop", "--set", f"text={text}", env=env)
+    labels = {"labels": {"owner": "helm", "name": "damaged", "version": "1", "status": "failed"}}
+    shop.create(manifest("Secret", "damaged", "v1", labels, type="helm.sh/release.v1", stringData={"release": "nonsense"}))
 
 
-def local_clusters():
-    user = LocalCluster()
-    try:
-        for args in ("up idle", "stop idle", "up one", "up two --nodes 2"):
-            user.up(*args.split())
-        with socket.create_server(("127.0.0.1", 31000)):
-            user.kubectl("create", "deployment", "web", "--image=skiff/demo")
-            user.kubectl("create", "service", "nodeport", "web", "--tcp=80:8080", "--node-port=31000")
-            user.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
-            page = Open(user, env=user.env)
-            try:
-                browse(page.link, "local")
-            finally:
-                page.end()
-    finally:
-        user.remove()
+@pytest.mark.isolated
+def test_every_view_works_in_a_browser(server, shop, page, browse):
+    details = server.api.create_namespace("details")
+    details.create(DETAILS, *(deployment(name, replicas=0) for name in ("first", "second", "third")))
+    details.create(*(manifest("ConfigMap", name) for name in ("batch-a", "batch-b", "batch-c", "batch-kept", "other")))
+    server.api.create_namespace("gone").create(manifest("ConfigMap", "kept"))
+    server.api.delete("namespace", "gone")
+    install_chart(server, shop)
+
+    browse(page, SKIFF_SERVER_PID=str(server.process.pid))
+    assert shop.get("deployment", "web")["spec"]["replicas"] == 2
+    assert shop.get("configmap", "settings")["data"]["colour"] == "red"
+    assert details.names("configmap") == ["batch-b", "batch-kept", "kube-root-ca.crt", "other"]
+    restarted = [d for d in details.list("deployment") if "annotations" in d["spec"]["template"]["metadata"]]
+    assert [d["metadata"]["name"] for d in restarted] == ["first", "third"]
 
 
-def main():
-    cluster = Cluster()
-    try:
-        unit_tests()
-        cluster.start()
-        os.environ["SKIFF_SERVER_PID"] = str(cluster.process.pid)
-        cluster.import_busybox()
-        cluster.kubectl("apply", "-f", "-", stdin=APPS)
-        wait_for(
-            "the custom resource", lambda: cluster.kubectl("apply", "-f", "-", stdin=BOAT, ok=False).returncode == 0
-        )
-        cluster.kubectl("-n", "shop", "rollout", "status", "deployment/web", "--timeout=60s")
-        cluster.kubectl("apply", "-f", "-", stdin=DETAILS)
-        for name in "batch-a", "batch-b", "batch-c", "batch-kept", "other":
-            cluster.kubectl("-n", "details", "create", "configmap", name)
-        for name in "first", "second", "third":
-            cluster.kubectl("-n", "details", "create", "deployment", name, "--image=skiff/demo", "--replicas=0")
-        for args in ("create namespace gone", "create configmap kept -n gone", "delete namespace gone"):
-            cluster.kubectl(*args.split())
-        install_chart(cluster)
-        for part in (hostile, flows, undo_finds_later_crds):
-            page = Open(cluster)
-            try:
-                part(cluster, page)
-            finally:
-                page.end()
-        restricted_user(cluster)
-        browser_link_is_for_its_user(cluster)
-    finally:
-        cluster.remove()
-    local_clusters()
-    print("page: ok")
+@pytest.mark.full
+def test_a_restricted_user_sees_refusals(server, shop, browse):
+    kubeconfig = server.write("jane", server.skiff(*"user add jane --role view --namespace shop".split()).stdout)
+    with Page("--no-browser", "--kubeconfig", kubeconfig) as page:
+        browse(page, "reader")
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+@pytest.mark.full
+@pytest.mark.isolated
+def test_local_clusters_can_be_switched(browse):
+    user = LocalUser()
+    for line in "up idle", "stop idle", "up one", "up two --nodes 2":
+        user.skiff(line)
+    api = user.api("two")
+    with socket.create_server(("127.0.0.1", 31000)):
+        api.create(deployment("web"), service("web", "web", [{"port": 80, "nodePort": 31000}], type="NodePort"))
+        api.wait_rollout("deployment", "web")
+        with Page("--no-browser", env=user.env) as page:
+            browse(page, "local")

@@ -1,22 +1,14 @@
 """`skiff status` names each kind of broken workload with its cause, and the commands that it advises work."""
 import json
 
-import harness
-from harness import Cluster, busybox_pod, check, wait_for
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = Cluster()
+from common import SKIFF, run, wait_for
+from manifests import busybox_pod, deployment
 
 
-def workload(kind, name, replicas=2, **spec):
-    template = {"metadata": {"labels": {"app": name}}, "spec": busybox_pod(name, **spec)["spec"]}
-    return {
-        "apiVersion": "apps/v1",
-        "kind": kind,
-        "metadata": {"name": name},
-        "spec": {"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "template": template},
-    }
+def workload(kind, name, **fields):
+    return deployment(name, replicas=2, **busybox_pod(name, **fields)["spec"]) | {"kind": kind}
 
 
 FAILING_INIT = {"name": "setup", "image": "local/busybox:1", "command": ["sh", "-c", "echo no database; exit 3"]}
@@ -59,43 +51,38 @@ BROKEN = [
 ]
 
 
-def warnings():
+@pytest.fixture(scope="module", autouse=True)
+def workloads(server):
+    server.api.create(busybox_pod("healthy"), *(document for document, _ in BROKEN))
+
+
+def warnings(server):
     """Returns the advice for each warning."""
-    lines = cluster.skiff_command("status", "--data-dir", str(cluster.data)).stdout.splitlines()
+    lines = server.skiff("status").stdout.splitlines()
     return {line: lines[i + 1].strip() for i, line in enumerate(lines) if line.startswith("! ")}
 
 
-def a_healthy_pod_is_no_warning():
-    cluster.start()
-    cluster.import_busybox()
-    cluster.apply(busybox_pod("healthy"))
-    cluster.kubectl("wait", "--for=condition=Ready", "pod/healthy", "--timeout=60s")
-    assert not [w for w in warnings() if "healthy" in w], str(warnings())
+def test_a_healthy_pod_is_no_warning(server):
+    server.api.wait_ready("healthy")
+    assert not [warning for warning in warnings(server) if "healthy" in warning]
 
 
-def every_broken_workload_is_named():
-    cluster.apply(*[document for document, _ in BROKEN])
-    for document, cause in BROKEN:
-        name = " default/" + document["metadata"]["name"]
-        wait_for(f"{name}: {cause}", lambda: any(name in w and cause in w for w in warnings()), 60, 0.5)
-    health = json.loads(cluster.skiff_command("status", "-o", "json", "--data-dir", str(cluster.data)).stdout)["health"]
-    assert any("no-map" in w["what"] for w in health["warnings"]), f"the JSON lacks the diagnosis: {health}"
+@pytest.mark.parametrize("name, cause", [(document["metadata"]["name"], cause) for document, cause in BROKEN])
+def test_a_broken_workload_is_named(server, name, cause):
+    wait_for(cause, lambda: any(f" default/{name}" in w and cause in w for w in warnings(server)), pause=0.5)
 
 
-def the_advised_log_commands_show_the_cause():
-    def advised_output(name):
-        advice = next((a for w, a in warnings().items() if name in w), "")
-        args = advice.split()[1:] + ["--kubeconfig", str(cluster.kubeconfig)]
-        return cluster.skiff_command(*args, ok=False).stdout if advice.startswith("skiff kubectl logs") else ""
-
-    wait_for("the crashed container's log", lambda: "bad flag" in advised_output("default/crash"), pause=0.5)
-    wait_for("the init container's log", lambda: "no database" in advised_output("default/init"), pause=0.5)
+def test_the_json_has_the_diagnosis(server):
+    wait_for("the warning", lambda: any("no-map" in warning for warning in warnings(server)), pause=0.5)
+    health = json.loads(server.skiff("status", "-o", "json").stdout)["health"]
+    assert any("no-map" in warning["what"] for warning in health["warnings"])
 
 
-raise SystemExit(
-    harness.run_steps(
-        "diagnosis",
-        [a_healthy_pod_is_no_warning, every_broken_workload_is_named, the_advised_log_commands_show_the_cause],
-        cluster,
-    )
-)
+@pytest.mark.parametrize("name, cause", [("crash", "bad flag"), ("init", "no database")])
+def test_the_advised_log_command_shows_the_cause(server, name, cause):
+    def shows_the_cause():
+        advice = next((a for w, a in warnings(server).items() if f"default/{name}" in w), "")
+        if advice.startswith("skiff kubectl logs"):
+            return cause in run(SKIFF, *advice.split()[1:], "--kubeconfig", server.kubeconfig, ok=False).stdout
+
+    wait_for(cause, shows_the_cause, pause=0.5)

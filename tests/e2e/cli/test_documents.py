@@ -1,166 +1,143 @@
 """Runs the commands in the documentation: code blocks marked <!-- run: PERSON --> are executed
 verbatim, in order."""
+import pathlib
 import re
-import subprocess
 import sys
 
-import harness
-from harness import check, wait_for
-from machines import SKIFF, Machine, ShellUser, blocks, left_out, make_bridge
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
+from common import ROOT, SKIFF, run, wait_for
+from machines import Machine, ShellUser, token_in
 
-
-class Users:
-    """All shell sessions of this test."""
-
-    def __init__(self):
-        self.all = []
-
-    def add(self, user):
-        self.all.append(user)
-        return user
-
-    def tail(self, lines=40):
-        return "\n".join(f"--- {user.home}\n{user.tail(lines)}" for user in self.all[-3:])
-
-    def remove(self):
-        for user in self.all:
-            user.remove()
+pytestmark = pytest.mark.isolated
+# The documents in which each person has commands, in the order of running them.
+DOCUMENTS = {
+    "newcomer": "README",
+    **dict.fromkeys(["laptop", "box", "gap", "one", "two", "three"], "quick-starts"),
+    "developer": "dashboard local-clusters simulated-nodes save-and-clone",
+    "ci": "quick-starts ci",
+    "operator": """manifests-and-helm monitoring-and-logging authentication-and-authorization ingress networking
+        storage-version-migration secrets-encryption agent-nodes backup-and-restore history-and-undo admission-control""",
+    "agent": "agent-nodes",
+    "vault": "secrets-encryption",
+    "dual": "networking",
+}
+# Matches the commands of job steps in GitHub Actions and GitLab CI files.
+STEP = re.compile(r"^( *)(?:- )?run: (?:\|\n((?:\1  .*\n)+)|(.*)\n)|^  - (.*)\n", re.M)
 
 
-users = Users()
+def marked_blocks():
+    """Yields (person, document, code)."""
+    for path in ROOT / "README.md", *(ROOT / "docs").rglob("*.md"):
+        for people, code in re.findall(r"^<!-- run: ([\w ]+) -->\n```[^\n]*\n(.*?)^```", path.read_text(), re.M | re.S):
+            yield from ((person, path.stem, code) for person in people.split())
 
 
-def flags_are_current():
-    done = subprocess.run(
-        [sys.executable, str(harness.ROOT / "docs/reference/make.py"), SKIFF], capture_output=True, text=True
-    )
-    assert done.returncode == 0, done.stderr
-    assert done.stdout == (harness.ROOT / "docs/reference/flags.md").read_text(), "docs/reference/flags.md is old: ./dev docs"
+def follow(user, person, replacements=None, prelude=""):
+    """Runs the person's commands, and returns the output for each document."""
+    blocks, output = list(marked_blocks()), dict.fromkeys(DOCUMENTS[person].split(), "")
+    for document in output:
+        for code in (code for *mark, code in blocks if mark == [person, document]):
+            for old, new in (replacements or {}).items():
+                code = code.replace(old, new)
+            output[document] += user.shell(prelude + code)
+    return output
 
 
-def the_first_minute(uid=0):
-    user = users.add(ShellUser(uid))
-    for block in blocks("README.md", "newcomer"):
-        user.shell(block)
-    assert "No clusters" in user.shell("skiff ls"), "a cluster is left"
-    return user
+def test_every_marked_block_is_run():
+    listed = {(person, document) for person, documents in DOCUMENTS.items() for document in documents.split()}
+    assert {(person, document) for person, document, _ in marked_blocks()} == listed
+    assert set(re.findall(r'follow\(\w+, "(\w+)"', pathlib.Path(__file__).read_text())) == set(DOCUMENTS)
 
 
-def the_first_minute_without_root():
-    able = subprocess.run(["unshare", "-Ur", "true"], capture_output=True, user=12345, group=12345, extra_groups=[])
-    if able.returncode != 0:
-        harness.skip_case("this machine gives users no namespaces")
-        return
-    the_first_minute(12345)
+def test_the_reference_of_flags_is_current():
+    made = run(sys.executable, ROOT / "docs/reference/make.py", SKIFF).stdout
+    assert made == (ROOT / "docs/reference/flags.md").read_text(), "run ./dev docs"
 
 
-def local_cluster_guide():
-    user = users.all[0]
-    for block in blocks("docs/quick-starts.md", "laptop"):
-        user.shell(block)
+@pytest.mark.parametrize("uid", [pytest.param(0, marks=pytest.mark.full), 12345], ids=["root", "rootless"])
+def test_the_first_minute(uid):
+    user = ShellUser(uid)
+    if uid and user.shell("unshare -Ur true || echo failed"):
+        pytest.skip("this machine gives users no namespaces")
+    follow(user, "newcomer")
+    assert "No clusters" in user.shell("skiff ls")
+
+
+@pytest.mark.full
+def test_the_guides_to_local_clusters():
+    user = ShellUser()
+    follow(user, "laptop")
     user.shell(
         "skiff up two; echo '{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}' > what-you-want-to-try.yaml"
     )
-    for guide in ("dashboard", "local-clusters", "simulated-nodes", "save-and-clone"):
-        for block in blocks(f"docs/guides/{guide}.md", "developer"):
-            user.shell(block.replace("--sim-nodes 1000", "--sim-nodes 20"))  # 1000 take a minute of a busy machine
-    # A CI runner starts without clusters.
+    follow(user, "developer", {"--sim-nodes 1000": "--sim-nodes 20"})  # 1000 take a minute of a busy machine
     user.shell("skiff down --all")
-    for document in ("docs/quick-starts.md", "docs/guides/ci.md"):
-        for block in blocks(document, "ci"):
-            user.shell(block)
+
+
+@pytest.mark.full
+def test_the_commands_for_ci():
+    user = ShellUser()
+    follow(user, "ci")
     user.shell("skiff down")
 
 
-def box():
-    machine = users.add(Machine("box", 9))
+@pytest.mark.full
+def test_one_server_and_then_an_air_gapped_one():
+    machine = Machine("box")
     without_kubectl = "kubectl() { echo kubectl is not installed >&2; return 127; }\n"
-    output = "".join(machine.shell(without_kubectl + block) for block in blocks("docs/quick-starts.md", "box"))
-    assert " Ready " in output and "1 node, 1 ready" in output, output
+    output = follow(machine, "box", prelude=without_kubectl)["quick-starts"]
+    assert " Ready " in output and "1 node, 1 ready" in output
     wait_for("the file to be applied", lambda: "web.yaml" in machine.shell("skiff status"))
     machine.shell("kubectl rollout status deployment/web --timeout=30s")
     machine.shell("skiff uninstall; export -n KUBECONFIG")
 
-
-def air_gap():
-    machine = users.all[-1]
     machine.shell("docker save shop:1.0 > shop.tar")
-    for block in blocks("docs/quick-starts.md", "gap"):
-        machine.shell(block)
-    machine.shell("skiff uninstall; export -n KUBECONFIG")
+    follow(machine, "gap")
+    machine.shell("skiff uninstall")
 
 
-def operators_day():
-    """One server, its configuration changed as the documents on operating it say, and a node that joins."""
-    machine = users.all[-1]
+@pytest.mark.full
+def test_the_guides_for_operators():
+    machine, joining = Machine("box"), Machine("agent")
     machine.shell(
         """skiff server --node-name box
         export KUBECONFIG=/var/lib/skiff/kubeconfig
         kubectl create namespace shop"""
     )
-    output = {}
-    for document in (
-        "manifests-and-helm",
-        "monitoring-and-logging",
-        "authentication-and-authorization",
-        "ingress",
-        "networking",
-        "storage-version-migration",
-        "secrets-encryption",
-        "agent-nodes",
-        "backup-and-restore",
-        "history-and-undo",
-        "admission-control",
-    ):
-        for block in blocks(f"docs/guides/{document}.md", "operator"):
-            output[document] = machine.shell(block.replace("ADDRESS", machine.ip))
+    output = follow(machine, "operator", {"ADDRESS": machine.ip})
     assert "web.yaml" in machine.shell("skiff status"), "the manifest was not applied"
     assert "home.snapshot.age" not in output["admission-control"]
-    joining = users.add(Machine("agent", 8))
-    for block in blocks("docs/guides/agent-nodes.md", "agent"):
-        joining.shell(block.replace("SERVER", machine.ip).replace("TOKEN", token_in(output["agent-nodes"])))
-    wait_for("the node", lambda: " Ready" in machine.shell("kubectl get node agent --no-headers || true"))
-    external_encryption_keys(machine)
-    assert "manually started" in machine.shell("skiff uninstall 2>&1 || true"), "the data of a server that runs were removed"
-    machine.shell("systemctl stop skiff; skiff uninstall")
-    wait_for("the end of the last shim", lambda: not machine.shims())
-
-
-def external_encryption_keys(machine):
+    follow(joining, "agent", {"SERVER": machine.ip, "TOKEN": token_in(output["agent-nodes"])})
+    machine.api().wait_condition("node", "agent")
     machine.shell(
         """mkdir /media/token; cp /var/lib/skiff/pki/encryption.keys /media/token/keys
         printf '#!/bin/sh\\ncat /media/token/keys\\n' > bin/my-vault; chmod +x bin/my-vault
         export PATH=$PATH:$HOME/bin"""
     )
-    for block in blocks("docs/guides/secrets-encryption.md", "vault"):
-        machine.shell(block)
+    follow(machine, "vault")
+    assert "manually started" in machine.shell("skiff uninstall 2>&1 || true")
+    machine.shell("systemctl stop skiff; skiff uninstall")
+    wait_for("the end of the last shim", lambda: not machine.shims())
 
 
-def dual_stack():
-    machine = users.add(Machine("dual", 7))
-    for block in blocks("docs/guides/networking.md", "dual"):
-        machine.shell(block)
-    ranges = machine.shell(
-        "skiff kubectl --kubeconfig /var/lib/skiff/kubeconfig get svc kubernetes -o yaml; skiff status"
-    )
-    assert "10.43.0.1" in ranges
+@pytest.mark.full
+def test_a_dual_stack_server():
+    machine = Machine("dual")
+    follow(machine, "dual")
+    assert machine.api().get("service", "kubernetes")["spec"]["clusterIP"] == "10.43.0.1"
+    machine.shell("skiff status")
 
 
-# Matches the commands of job steps in GitHub Actions and GitLab CI files.
-STEP = re.compile(r"^( *)(?:- )?run: (?:\|\n((?:\1  .*\n)+)|(.*)\n)|^  - (.*)\n", re.M)
-
-
-def ci_jobs():
-    machine = users.add(Machine("runner", 6))
+@pytest.mark.full
+def test_the_ci_jobs():
+    machine = Machine("runner")
     machine.shell(
         """mkdir -p pack/skiff-1 deploy; mv bin/skiff pack/skiff-1; cp configs/examples/web.yaml deploy
         tar czf skiff.tar.gz -C pack ./skiff-1    # as packaging/make.py has it
         export SKIFF_URL=file://$HOME/skiff.tar.gz GITHUB_ENV=$HOME/env; touch env"""
     )
-    text = (harness.ROOT / "docs/guides/ci.md").read_text()
+    text = (ROOT / "docs/guides/ci.md").read_text()
     jobs = re.findall(r"^```yaml\n(.*?)^```", text, re.M | re.S)
     assert len(jobs) == 2, "a job for GitHub and one for GitLab"
     for job in jobs:
@@ -169,37 +146,10 @@ def ci_jobs():
         machine.shell("skiff down; rm /usr/local/bin/skiff; : > env; export -n KUBECONFIG")
 
 
-def token_in(text):
-    return re.search(r"^skiff10::\S+$", text, re.M).group(0)
-
-
-def three_servers():
-    machines = {name: users.add(Machine(name, number)) for number, name in enumerate(("one", "two", "three"), 1)}
-    token = ""
-    for name, machine in machines.items():
-        for block in blocks("docs/quick-starts.md", name):
-            output = machine.shell(block.replace("FIRST", machines["one"].ip).replace("TOKEN", token))
-        if name == "one":
-            token = token_in(output)
-    assert all(f"{name} " in output for name in machines), output
-
-
-def every_marked_block_was_run():
-    assert not left_out(), f"marked for somebody who is not in this test: {left_out()}"
-
-
-make_bridge()
-STEPS = [
-    flags_are_current,
-    the_first_minute,
-    the_first_minute_without_root,
-    local_cluster_guide,
-    box,
-    air_gap,
-    operators_day,
-    dual_stack,
-    ci_jobs,
-    three_servers,
-    every_marked_block_was_run,
-]
-sys.exit(harness.run_steps("documents", STEPS, users))
+@pytest.mark.full
+def test_three_servers():
+    one, two, three = map(Machine, ["one", "two", "three"])
+    joining = {"FIRST": one.ip, "TOKEN": token_in(follow(one, "one")["quick-starts"])}
+    follow(two, "two", joining)
+    status = follow(three, "three", joining)["quick-starts"]
+    assert "one " in status and "two " in status and "three " in status

@@ -1,16 +1,10 @@
 """docs/migrating-from-kind.md: the commands, flags and files of kind, k3d and minikube get a translation that works."""
-import json
 import re
-import shlex
 
-import harness
-from harness import check
-from local_clusters import LocalCluster
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-user = LocalCluster()
-GUIDE = (harness.ROOT / "docs/migrating-from-kind.md").read_text()
+from common import ROOT
+from local_clusters import LocalUser
 
 KIND = """
 kind: Cluster
@@ -40,27 +34,7 @@ kubeAPI: {hostPort: "7444"}
 ports: [{port: "8081:80", nodeFilters: [loadbalancer]}]
 options: {k3s: {extraArgs: [{arg: --disable=traefik}, {arg: --kubelet-arg=v=2}]}, k3d: {wait: true}}
 """
-
-
-def translated(line):
-    """Returns the printed commands and what the notes are about."""
-    done = user.run(user.skiff, *shlex.split(line), ok=False)
-    assert done.returncode == 1 and not done.stdout, f"{line}: {done.stdout}{done.stderr}"
-    return re.findall(r"^  (skiff .*)", done.stderr, re.M), re.findall(r"^note: (.*?): ", done.stderr, re.M)
-
-
-def the_guide_is_right():
-    rows = [re.findall(r"`(.*?)`", row) for row in re.findall(r"^\|.*`skiff .*` \|$", GUIDE, re.M)]
-    assert len(rows) >= 10, "the table of commands was not found"
-    for *theirs, ours in rows:
-        for line in theirs:
-            assert translated(line) == ([ours], []), f"{line}: {translated(line)}"
-    line, printed = re.search(r"```console\n\$ skiff (.*?)\n(.*?)```", GUIDE, re.S).groups()
-    assert user.run(user.skiff, *line.split(), ok=False).stderr == printed, line
-
-
-def habits_are_translated():
-    for line, commands, notes in (
+HABITS = [
         ("up --name dev --wait 5m --kubeconfig kc", ["skiff up dev --kubeconfig=kc"], ["--wait"]),
         ("up dev --port 8080:80@loadbalancer -a 1", ["skiff up dev --nodes=2 --publish=8080:80"], []),
         ("start --driver=docker -n 2 --cni calico", ["skiff up --nodes=2"], ["--driver", "--cni"]),
@@ -85,38 +59,68 @@ def habits_are_translated():
         ("delete pod web", ["skiff kubectl delete pod web"], []),
         ("up --nodes 2 --adress x", [], []),
         ("up -n many", [], []),
-    ):
-        assert translated(line) == (commands, notes), f"{line}: {translated(line)}"
-    rootless = LocalCluster(12352)
-    try:
-        output = rootless.run(rootless.skiff, *"k3d cluster create -p 80:80 -p 8443:443".split(), ok=False).stderr
-    finally:
-        rootless.remove()
-    assert "skiff up --publish=8443:443\nnote: port 80:80" in output, f"a user cannot listen on port 80: {output}"
-    assert "No clusters" in user.up("ls"), "a translation has created a cluster"
+]
 
 
-def translated_files_start_their_clusters():
+@pytest.fixture(scope="module")
+def user():
+    user = LocalUser()
+    yield user
+    assert "No clusters" in user.skiff("ls").stdout, "a translation has created a cluster"
+
+
+def translated(user, line):
+    """Returns the printed commands and what the notes are about."""
+    done = user.skiff(line, ok=False)
+    assert done.returncode == 1 and not done.stdout
+    return re.findall(r"^  (skiff .*)", done.stderr, re.M), re.findall(r"^note: (.*?): ", done.stderr, re.M)
+
+
+def test_the_guide_is_right(user):
+    guide = (ROOT / "docs/migrating-from-kind.md").read_text()
+    rows = [re.findall(r"`(.*?)`", row) for row in re.findall(r"^\|.*`skiff .*` \|$", guide, re.M)]
+    assert len(rows) >= 10, "the table of commands was not found"
+    for *theirs, ours in rows:
+        for line in theirs:
+            assert translated(user, line) == ([ours], [])
+    line, printed = re.search(r"```console\n\$ skiff (.*?)\n(.*?)```", guide, re.S).groups()
+    assert user.refused(line) == printed
+
+
+@pytest.mark.parametrize("line, commands, notes", HABITS, ids=[habit[0] for habit in HABITS])
+def test_a_habit_is_translated(user, line, commands, notes):
+    assert translated(user, line) == (commands, notes)
+
+
+def test_a_user_is_not_told_to_publish_port_80():
+    output = LocalUser(12352).refused("k3d cluster create -p 80:80 -p 8443:443")
+    assert "skiff up --publish=8443:443\nnote: port 80:80" in output
+
+
+def start_translation(user, text, name, port, notes):
+    """Returns the command and the nodes."""
+    user.write("theirs.yaml", text)
+    (command,), noted = translated(user, "up -f theirs.yaml")
+    assert sorted(noted) == sorted(notes)
+    assert translated(user, "create cluster --config theirs.yaml")[0] == [command]
+    user.skiff(command.removeprefix("skiff "))
+    api = user.api(name)
+    nodes = api.list("node")
+    assert len(nodes) == 2 and api.url.endswith(f":{port}")
+    return command, nodes
+
+
+def test_a_translated_file_of_kind_starts_its_cluster():
+    user = LocalUser()
     (user.home / "my data").mkdir()
-    (user.home / "kind.yaml").write_text(KIND)
-    (user.home / "k3d.yaml").write_text(K3D)
-    kind_notes = ["port 0.0.0.0:8080:80/tcp", "port :30080/tcp", "nodes[0].kubeadmConfigPatches"]
-    for file, name, port, notes in (
-        ("kind.yaml", "shop", 7443, [*kind_notes, "networking.disableDefaultCNI", "featureGates.Example"]),
-        ("k3d.yaml", "edge", 7444, ["--kubelet-arg=v=2", "options.k3d.wait", "image"]),
-    ):
-        (command,), noted = translated("up -f " + file)
-        assert sorted(noted) == sorted(notes), str(noted)
-        assert translated("create cluster --config " + file)[0] == [command], "--config differs from -f"
-        user.up(*shlex.split(command)[1:])
-        nodes = json.loads(user.kubectl("--context", "skiff-" + name, "get", "nodes", "-o", "json"))["items"]
-        assert len(nodes) == 2 and f":{port}" in user.kubectl("cluster-info"), command
-        if name == "shop":
-            assert nodes[1]["metadata"]["labels"]["zone"] == "b", command
-            assert "--publish=5353:30053/udp" in command and "--mounts='my data:/srv/data:ro'" in command, command
-    refused = user.run(user.skiff, "image", "import", "shop:dev", ok=False).stderr
-    assert "skiff image load" in refused
+    notes = ["port 0.0.0.0:8080:80/tcp", "port :30080/tcp", "nodes[0].kubeadmConfigPatches"]
+    notes += ["networking.disableDefaultCNI", "featureGates.Example"]
+    command, nodes = start_translation(user, KIND, "shop", 7443, notes)
+    assert nodes[1]["metadata"]["labels"]["zone"] == "b"
+    assert "--publish=5353:30053/udp" in command and "--mounts='my data:/srv/data:ro'" in command
 
 
-STEPS = [the_guide_is_right, habits_are_translated, translated_files_start_their_clusters]
-raise SystemExit(harness.run_steps("from_kind", STEPS, user))
+def test_a_translated_file_of_k3d_starts_its_cluster():
+    user = LocalUser()
+    start_translation(user, K3D, "edge", 7444, ["--kubelet-arg=v=2", "options.k3d.wait", "image"])
+    assert "skiff image load" in user.refused("image import shop:dev")

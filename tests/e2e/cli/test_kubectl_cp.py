@@ -3,20 +3,14 @@ import io
 import os
 import tarfile
 
-import harness
-from harness import Cluster, check
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = Cluster()
-work = cluster.data / "work"
-outside, target = work / "outside", work / "d"
+from common import SKIFF, run
+from manifests import busybox_pod
 
 
-def cp(source, destination, ok=True):
-    return cluster.skiff_command(
-        "kubectl", "--kubeconfig", str(cluster.kubeconfig), "cp", str(source), str(destination), ok=ok, timeout=60
-    )
+def cp(server, source, destination, ok=True):
+    return run(SKIFF, "kubectl", "--kubeconfig", server.kubeconfig, "cp", source, destination, ok=ok)
 
 
 def entry(name, kind=tarfile.REGTYPE, link=""):
@@ -25,55 +19,66 @@ def entry(name, kind=tarfile.REGTYPE, link=""):
     return info
 
 
-def copy_archive(*entries, source="/d", into=work, length=None):
-    """Returns whether cp succeeded; nothing outside the target may have changed either way."""
-    with tarfile.open(cluster.data / "archive", "w") as tar:
-        for info in entries:
-            tar.addfile(info, io.BytesIO(b"evil"))
-    if length:
-        os.truncate(cluster.data / "archive", length)
-    cp(cluster.data / "archive", "box:/tmp/archive")
-    done = cp(f"box:{source}", into, ok=False)
-    assert {p.name: p.read_text() for p in outside.iterdir()} == {"canary": "intact"}, f"{entries} wrote outside the target"
-    assert done.returncode in (0, 1), done
-    return done.returncode == 0
+@pytest.fixture(scope="module", autouse=True)
+def pods(server):
+    for name in "box", "hostile":
+        server.api.create(busybox_pod(name, container={"env": [{"name": "PATH", "value": "/tmp:/bin"}]}))
+    for name in "box", "hostile":
+        server.api.wait_ready(name)
+    tar = server.write("tar", '#!/bin/sh\n[ "$1" = cf ] && exec cat /tmp/archive\nexec /bin/tar "$@"\n')
+    tar.chmod(0o755)
+    cp(server, tar, "hostile:/tmp/tar")
 
 
-def start():
-    outside.mkdir(parents=True)
-    (outside / "canary").write_text("intact")
-    cluster.start()
-    harness.docker_archive(cluster.data / "image.tar", "local/busybox:1", ["sleep", "1000"], search="/tmp:/bin")
-    cluster.image("import", str(cluster.data / "image.tar"))
-    cluster.kubectl("run", "box", "--image=local/busybox:1")
-    cluster.kubectl("wait", "--for=condition=Ready", "pod/box", "--timeout=60s")
+@pytest.fixture
+def outside(tmp_path):
+    (tmp_path / "outside").mkdir()
+    (tmp_path / "outside/canary").write_text("intact")
+    return tmp_path / "outside"
 
 
-def a_tree_makes_the_round_trip():
+@pytest.fixture
+def target(tmp_path):
+    (tmp_path / "d").mkdir()
+    return tmp_path / "d"
+
+
+@pytest.fixture
+def copy_archive(server, tmp_path, outside):
+    def copy(*entries, source="/d", into=tmp_path, length=None):
+        """Returns whether cp succeeded; nothing outside the target may have changed either way."""
+        archive = server.files / "archive"
+        with tarfile.open(archive, "w") as tar:
+            for info in entries:
+                tar.addfile(info, io.BytesIO(b"evil"))
+        if length:
+            os.truncate(archive, length)
+        cp(server, archive, "hostile:/tmp/archive")
+        done = cp(server, f"hostile:{source}", into, ok=False)
+        assert {p.name: p.read_text() for p in outside.iterdir()} == {"canary": "intact"}
+        assert done.returncode in (0, 1)
+        return done.returncode == 0
+
+    return copy
+
+
+def test_a_tree_makes_the_round_trip(server, tmp_path, outside):
     files = {"empty": b"", "sub/" + "n" * 200: b"long", "grüße": os.urandom(1_000_001)}
-    (work / "tree/sub").mkdir(parents=True)
+    (tmp_path / "tree/sub").mkdir(parents=True)
     for name, data in files.items():
-        (work / "tree" / name).write_bytes(data)
-    (work / "tree/link").symlink_to("../outside/canary")
-    cp(work / "tree", "box:/tmp")
-    cluster.kubectl("exec", "box", "--", "test", "-L", "/tmp/tree/link")
-    for number, source in enumerate(
-        ("/tmp/tree", "./tmp//tree/", "/tmp/tree/.", "/www/../tmp/tree", "/tmp/tree/sub/..")
-    ):
-        back = work / f"back{number}"
-        cp(f"box:{source}", back)
-        assert {str(p.relative_to(back)): p.read_bytes() for p in back.rglob("*") if not p.is_dir()} == files, f"{source} differs"
-    assert cp("box:/missing", work / "missing", ok=False).returncode != 0, "copied a missing file"
+        (tmp_path / "tree" / name).write_bytes(data)
+    (tmp_path / "tree/link").symlink_to("../outside/canary")
+    cp(server, tmp_path / "tree", "box:/tmp")
+    server.api.exec("box", "test", "-L", "/tmp/tree/link")
+    for n, source in enumerate(("/tmp/tree", "./tmp//tree/", "/tmp/tree/.", "/www/../tmp/tree", "/tmp/tree/sub/..")):
+        back = tmp_path / f"back{n}"
+        cp(server, f"box:{source}", back)
+        assert {str(p.relative_to(back)): p.read_bytes() for p in back.rglob("*") if not p.is_dir()} == files, source
+    assert cp(server, "box:/missing", tmp_path / "missing", ok=False).returncode != 0
 
 
-def replace_tar():
-    (work / "tar").write_text('#!/bin/sh\n[ "$1" = cf ] && exec cat /tmp/archive\nexec /bin/tar "$@"\n')
-    (work / "tar").chmod(0o755)
-    cp(work / "tar", "box:/tmp/tar")
-
-
-def only_plain_files_are_created():
-    assert (copy_archive(
+def test_only_plain_files_are_created(copy_archive, tmp_path, outside):
+    assert copy_archive(
             entry(f"d/{outside}/absolute"),
             entry("d/ü"),
             entry("d/link", tarfile.SYMTYPE, outside),
@@ -83,20 +88,26 @@ def only_plain_files_are_created():
             entry("d/device", tarfile.CHRTYPE),
             entry("d/fifo", tarfile.FIFOTYPE),
             entry("d/dir", tarfile.DIRTYPE),
-        )), "failed"
-    assert (target / "ü").read_text() == "evil", "a pax entry was not extracted"
-    for path in target.rglob("*"):
-        assert path.lstat().st_mode & ~0o777 in (0o100000, 0o040000), f"{path} has mode {path.lstat().st_mode:o}"
+    )
+    assert (tmp_path / "d/ü").read_text() == "evil"
+    for path in (tmp_path / "d").rglob("*"):
+        assert path.lstat().st_mode & ~0o777 in (0o100000, 0o040000)
 
 
-def bad_archives_are_refused():
-    for name in ("d/../outside/canary", "../outside/canary", f"{outside}/canary", f"dx{outside}/canary"):
-        assert not copy_archive(entry(name)), f"accepted {name}"
-    assert not copy_archive(entry("d/short"), length=514), "accepted a truncated archive"
-    assert copy_archive(entry("outside/canary"), source="..", into=target), "failed to copy .."
+@pytest.mark.parametrize("name", ["d/../outside/canary", "../outside/canary", "{}/canary", "dx{}/canary"])
+def test_a_path_outside_the_target_is_refused(copy_archive, outside, target, name):
+    assert not copy_archive(entry(name.format(outside)))
 
 
-def existing_links_are_not_followed():
+def test_a_truncated_archive_is_refused(copy_archive, target):
+    assert not copy_archive(entry("d/short"), length=514)
+
+
+def test_the_parent_directory_is_copied_into_the_target(copy_archive, target):
+    assert copy_archive(entry("outside/canary"), source="..", into=target)
+
+
+def test_existing_links_are_not_followed(copy_archive, outside, target):
     (target / "to-directory").symlink_to(outside)
     (target / "to-file").symlink_to(outside / "canary")
     os.mkfifo(target / "pipe")
@@ -106,14 +117,3 @@ def existing_links_are_not_followed():
     (target / "setuid").touch(0o4755)
     assert copy_archive(entry("d/shared"), entry("d/setuid")), "failed to replace files"
     assert not (target / "setuid").stat().st_mode & 0o4000, "the setuid bit was kept"
-
-
-STEPS = [
-    start,
-    a_tree_makes_the_round_trip,
-    replace_tar,
-    only_plain_files_are_created,
-    bad_archives_are_refused,
-    existing_links_are_not_followed,
-]
-raise SystemExit(harness.run_steps("kubectl cp", STEPS, cluster))

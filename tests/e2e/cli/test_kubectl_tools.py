@@ -1,6 +1,4 @@
 """Compares diff, describe, Go templates, debug and proxy of `skiff kubectl` with those of kubectl."""
-import difflib
-import http.client
 import json
 import os
 import pty
@@ -8,19 +6,17 @@ import re
 import shlex
 import subprocess
 
-import harness
-from harness import Cluster, check, wait_for
+import pytest
+import yaml
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = Cluster()
-KUBECTL, SKIFF = [str(harness.tools_dir() / "kubectl")], [cluster.skiff, "kubectl"]
-ENV = dict(os.environ, KUBECONFIG=str(cluster.kubeconfig))
+import tools
+from common import SKIFF, run, wait_for
+from local_clusters import request
+from manifests import RBAC, busybox_pod, manifest
 
 TEMPLATE = "template: {metadata: {labels: {app: a}}, spec: {%s nodeSelector: {no-such: node}, containers: [{name: c, image: i}]}}"
 POD, JOB = TEMPLATE % "", TEMPLATE % "restartPolicy: Never,"
 CLAIM = "spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}"
-RBAC = "rbac.authorization.k8s.io"
 OBJECTS = "\n---\n".join(
     f"{{apiVersion: {version}, kind: {kind}, metadata: {{name: {name}}}, {rest}}}"
     for version, kind, name, rest in [
@@ -154,198 +150,174 @@ UNBOUNDED_TEMPLATES = [
     "{{if 1}}" * 10000,
     '{{$a := "a"}}{{range 99}}{{$a = print $a $a}}{{end}}',
 ]
-
-
-def run(program, line, stdin=""):
-    args = shlex.split(line) if isinstance(line, str) else line
-    return subprocess.run(
-        program + args, capture_output=True, text=True, env=ENV, cwd=cluster.data, input=stdin, timeout=60
+DEBUG = """
+box IMAGE --target=box --env=A=b -- a b
+pod/box IMAGE -c NAME --profile=restricted
+box IMAGE --profile=netadmin --arguments-only -- a
+box IMAGE --copy-to=NAME
+box --copy-to=NAME --set-image=*=other --share-processes=false --keep-labels --keep-readiness
+box --copy-to=NAME -c box --profile=baseline -- true
+node/node IMAGE
+node/node IMAGE --profile=sysadmin
+"""
+BOATS = """
+apiVersion: v1
+kind: List
+items:
+- apiVersion: apiextensions.k8s.io/v1
+  kind: CustomResourceDefinition
+  metadata: {name: boats.example.com}
+  spec:
+    group: example.com
+    names: {kind: Boat, plural: boats}
+    scope: Namespaced
+    versions:
+    - {name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}},
+       additionalPrinterColumns: [{name: Crew, type: string, jsonPath: .crew}]}
+- {apiVersion: example.com/v1, kind: Boat, metadata: {name: ark}}
+"""
+BOX, MAPS = "/api/v1/namespaces/default/pods/box", "/api/v1/namespaces/default/configmaps"
+EXEC = "/exec?command=true&stdout=true"
+UPGRADE = dict(
+        Connection="Upgrade",
+        Upgrade="websocket",
+        Sec_WebSocket_Key="MDEyMzQ1Njc4OWFiY2RlZg==",
+        Sec_WebSocket_Version="13",
+        Sec_WebSocket_Protocol="v5.channel.k8s.io",
     )
+with_both = pytest.mark.parametrize("program", ["ours", pytest.param("real", marks=pytest.mark.full)])
 
 
-def normal(done):
+def sampled(cases, step):
+    """Leaves every step-th case in the default tier."""
+    return [pytest.param(case, marks=pytest.mark.full if n % step else ()) for n, case in enumerate(cases)]
+
+
+def command(program, line):
+    return [*([SKIFF, "kubectl"] if program == "ours" else [tools.kubectl()]), *shlex.split(line)]
+
+
+def kubectl(program, line, stdin="", ok=False):
+    return run(*command(program, line), input=stdin, ok=ok)
+
+
+def output(program, line):
+    done = kubectl(program, line)
     text = f"{done.stdout}\n{done.stderr}\nexit code {done.returncode}"
     if "rollout" in done.args:  # kubectl leaves the tabs in
         text = re.sub(r"[ \t]+", " ", text)
     return re.sub(r"(?m)^(diff|---|\+\+\+) .*/|\t\d{4}-.*|\b(\d+m)?\d+s\b", "", text).splitlines()
 
 
-def compare(lines):
-    wrong = []
-    for line in lines:
-        diff = list(
-            difflib.unified_diff(
-                normal(run(KUBECTL, line)), normal(run(SKIFF, line)), "kubectl", "skiff", lineterm="", n=1
-            )
-        )
-        wrong += [f"\n{line}", *diff[:30]] if diff else []
-    assert not wrong, "\n".join(wrong)
-
-
-def start():
-    cluster.start()
-    cluster.import_busybox()
+@pytest.fixture(scope="module", autouse=True)
+def shop(server):
+    os.chdir(server.files)
+    os.environ["KUBECONFIG"] = str(server.kubeconfig)
     for name, values in ("app", (1, "b2xk")), ("changed", (2, "bmV3")):
-        (cluster.data / name).mkdir()
-        (cluster.data / name / "objects.yaml").write_text("# YAML\n" + OBJECTS)
-        (cluster.data / name / "settings.yaml").write_text(SETTINGS % values)
-    (cluster.data / "template.txt").write_text("{{range $k, $v := .data -}}\n  {{$k}}\n{{end}}")
-    done = run(SKIFF, "-n shop apply -f app")
-    assert done.returncode == 0, done.stderr
-    pod = harness.busybox_pod(
-        "box", "echo hello; exec sleep 1000", container={"readinessProbe": {"exec": {"command": ["true"]}}}
-    )
-    pod["metadata"]["labels"] = {"app": "box"}
-    cluster.apply(pod)
-    cluster.kubectl("wait", "--for=condition=Ready", "pod/box", "--timeout=60s")
-    cluster.kubectl("wait", "--for=condition=Complete", "job/once", "-n", "shop", "--timeout=60s")
-    wait_for(
-        "the quota",
-        lambda: cluster.json("get", "quota", "quota", "-n", "shop")["status"].get("used", {}).get("secrets") == "1",
-    )
+        os.mkdir(name)
+        server.write(f"{name}/objects.yaml", "# YAML\n" + OBJECTS)
+        server.write(f"{name}/settings.yaml", SETTINGS % values)
+    server.write("template.txt", "{{range $k, $v := .data -}}\n  {{$k}}\n{{end}}")
+    kubectl("ours", "-n shop apply -f app", ok=True)
+    probe = {"readinessProbe": {"exec": {"command": ["true"]}}}
+    server.api.create(busybox_pod("box", "echo hello; exec sleep 1000", probe, {"labels": {"app": "box"}}))
+    server.api.wait_ready("box")
+    wait_for("the log", lambda: server.api.logs("box"))
+    server.api.wait_condition("job", "once", "Complete", namespace="shop")
+    server.api.wait("quota", "quota", lambda quota: quota["status"]["used"]["secrets"] == "1", "shop")
 
 
-def output_matches_kubectl():
-    compare([line + " --show-events=false" * ("describe" in line) for line in READS.strip().splitlines()])
+@pytest.mark.parametrize("line", sampled(READS.strip().splitlines(), 4))
+def test_output_matches_kubectl(line):
+    line += " --show-events=false" * ("describe" in line)
+    assert output("real", line) == output("ours", line)
 
 
-def kustomize_points_to_kubectl():
-    for line in "apply -k app", "kustomize app":
-        done = run(SKIFF, line)
-        assert done.returncode == 1 and "use the real kubectl" in done.stderr, f"{line}: {done.stderr}"
+@pytest.mark.parametrize("line", ["apply -k app", "kustomize app"])
+def test_kustomize_points_to_kubectl(line):
+    done = kubectl("ours", line)
+    assert done.returncode == 1 and "use the real kubectl" in done.stderr
 
 
-def templates_match_kubectl():
-    def get(text):
-        return [
-            "get",
-            "-n",
-            "shop",
-            "svc/web",
-            "cm/settings",
-            "-o",
-            "go-template={{$s := index .items 0}}{{$c := index .items 1}}" + text,
-        ]
-
-    compare([get(text) for text in TEMPLATES])
-    for text in BAD_TEMPLATES + UNBOUNDED_TEMPLATES:
-        done = run(SKIFF, get(text))
-        assert done.returncode == 1 and done.stderr.startswith("error: error "), f"{text[:80]}: {done.returncode} {done.stderr[-200:]}"
-        assert text in UNBOUNDED_TEMPLATES or run(KUBECTL, get(text)).returncode == 1, f"kubectl accepts {text}"
+def get_with(template):
+    variables = "{{$s := index .items 0}}{{$c := index .items 1}}"
+    return "get -n shop svc/web cm/settings -o go-template=" + shlex.quote(variables + template)
 
 
-def a_crd_is_applied_before_its_objects_are_known():
-    text = json.dumps(
-        {
-            "apiVersion": "v1",
-            "kind": "List",
-            "items": [
-                {
-                    "apiVersion": "apiextensions.k8s.io/v1",
-                    "kind": "CustomResourceDefinition",
-                    "metadata": {"name": "boats.example.com"},
-                    "spec": {
-                        "group": "example.com",
-                        "names": {"kind": "Boat", "plural": "boats"},
-                        "scope": "Namespaced",
-                        "versions": [
-                            {
-                                "name": "v1",
-                                "served": True,
-                                "storage": True,
-                                "schema": {"openAPIV3Schema": {"type": "object"}},
-                                "additionalPrinterColumns": [{"name": "Crew", "type": "string", "jsonPath": ".crew"}],
-                            }
-                        ],
-                    },
-                },
-                {"apiVersion": "example.com/v1", "kind": "Boat", "metadata": {"name": "ark"}},
-            ],
-        }
-    )
-    assert run(SKIFF, "apply -f -", text).returncode == 1, "the unknown kind was not reported"
-    wait_for("a second apply", lambda: run(SKIFF, "apply -f -", text).returncode == 0)
-    ours, theirs = (run(program, "get boats").stdout for program in (SKIFF, KUBECTL))
-    assert ours.split() == theirs.split() == ["NAME", "CREW", "ark"], f"an empty cell: {ours} and {theirs}"
+@pytest.mark.parametrize("template", sampled(TEMPLATES, 4), ids=lambda text: text[:40])
+def test_a_template_prints_what_kubectl_prints(template):
+    assert output("real", get_with(template)) == output("ours", get_with(template))
 
 
-def mistakes_change_nothing():
+@pytest.mark.parametrize("template", BAD_TEMPLATES + UNBOUNDED_TEMPLATES, ids=lambda text: text[:40])
+def test_a_bad_template_is_refused(template):
+    done = kubectl("ours", get_with(template))
+    assert done.returncode == 1 and done.stderr.startswith("error: error ")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("template", BAD_TEMPLATES)
+def test_kubectl_refuses_the_bad_template_too(template):
+    assert kubectl("real", get_with(template)).returncode == 1
+
+
+def test_a_crd_is_applied_before_its_objects_are_known():
+    text = json.dumps(yaml.safe_load(BOATS))
+    assert kubectl("ours", "apply -f -", text).returncode == 1, "the unknown kind was not reported"
+    wait_for("a second apply", lambda: kubectl("ours", "apply -f -", text).returncode == 0)
+    for program in "ours", "real":
+        assert kubectl(program, "get boats").stdout.split() == ["NAME", "CREW", "ark"]
+
+
+@with_both
+def test_mistakes_change_nothing(server, program):
     text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: typo, namespace: default}\ndatta: {a: b}"
-    for line in (
-        "apply",
-        "create",
-        "apply --validate=false --dry-run=yes",
-        "apply --validate=false -n shop",
-        "apply --validate=false -l a=b",
-    ):
-        for program in KUBECTL, SKIFF:
-            assert run(program, line + " -f -", text).returncode == 1, f"{program}: {line}"
-    assert cluster.kubectl("get", "cm", "typo", ok=False).returncode == 1, "it was created"
-    done = run(SKIFF, "apply --validate=warn -f -", text)
-    assert done.returncode == 0 and done.stderr == 'Warning: unknown field "datta"\n', done.stderr
+    unvalidated = [f"apply --validate=false {flag}" for flag in ("--dry-run=yes", "-n shop", "-l a=b")]
+    for line in "apply", "create", *unvalidated:
+        assert kubectl(program, line + " -f -", text).returncode == 1
+    assert not server.api.find("configmap", "typo")
+    assert kubectl(program, "apply --validate=warn -f -", text, ok=True).stderr == 'Warning: unknown field "datta"\n'
+    server.api.delete("configmap", "typo")
 
 
-def debug_creates_what_kubectl_creates():
-    node = "node/" + cluster.json("get", "nodes")["items"][0]["metadata"]["name"]
+@pytest.mark.parametrize("arguments", sampled(DEBUG.strip().splitlines(), 3))
+def test_debug_creates_what_kubectl_creates(server, arguments):
+    def created(program):
+        line = arguments.replace("NAME", program).replace("IMAGE", "--image=absent --image-pull-policy=Never")
+        printed = kubectl(program, "debug " + line, ok=True).stdout
+        if "node/" not in line and "copy" not in line:
+            return {**server.api.get("pod", "box")["spec"]["ephemeralContainers"][-1], "name": None}
+        name = program if "copy" in line else re.search(r"node-debugger-\S+", printed)[0]
+        pod = server.api.get("pod", name)
+        server.api.delete("pod", name, gracePeriodSeconds=0)
+        pod["spec"].pop("nodeName", None)
+        return re.sub(r"(kube-api-access|debugger)-\w+", "", json.dumps([pod["metadata"].get("labels"), pod["spec"]]))
 
-    def created(program, name, arguments):
-        done = run(program, "debug " + arguments.replace("NAME", name))
-        assert done.returncode == 0, f"{arguments}: {done.stderr}"
-        pod = (
-            re.search(r"node-debugger-\S+", done.stdout)[0]
-            if node in arguments
-            else name
-            if "copy" in arguments
-            else "box"
-        )
-        found = cluster.json("get", "pod", pod)
-        if pod == "box":
-            return {**found["spec"]["ephemeralContainers"][-1], "name": None}
-        cluster.kubectl("delete", "pod", pod, "--force")
-        found["spec"].pop("nodeName", None)
-        return re.sub(
-            r"(kube-api-access|debugger)-\w+", "", json.dumps([found["metadata"].get("labels"), found["spec"]])
-        )
-
-    image = "--image=absent --image-pull-policy=Never"
-    for i, arguments in enumerate(
-        [
-            f"box {image} --target=box --env=A=b -- a b",
-            f"pod/box {image} -c NAME --profile=restricted",
-            f"box {image} --profile=netadmin --arguments-only -- a",
-            f"box {image} --copy-to=NAME",
-            "box --copy-to=NAME --set-image=*=other --share-processes=false --keep-labels --keep-readiness",
-            "box --copy-to=NAME -c box --profile=baseline -- true",
-            f"{node} {image}",
-            f"{node} {image} --profile=sysadmin",
-        ]
-    ):
-        theirs, ours = created(KUBECTL, f"theirs{i}", arguments), created(SKIFF, f"ours{i}", arguments)
-        assert theirs == ours, f"{arguments}:\n{theirs}\n{ours}"
+    if "copy" in arguments:  # a copy must leave this container out
+        kubectl("ours", "debug box --image=absent --image-pull-policy=Never", ok=True)
+    assert created("real") == created("ours")
 
 
-def debug_attaches():
-    done = run(SKIFF, "debug box -i --image=local/busybox:1 --target=box -- sh", "cat /proc/1/cmdline; exit\n")
-    assert done.returncode == 0 and "sleep" in done.stdout, done.stdout + done.stderr
+def test_debug_attaches():
+    line = "debug box -i --image=local/busybox:1 --target=box -- sh"
+    assert "sleep" in kubectl("ours", line, "cat /proc/1/cmdline; exit\n", ok=True).stdout
 
 
-def debug_uses_a_terminal():
+def test_debug_uses_a_terminal():
     master, terminal = pty.openpty()
-    process = subprocess.Popen(
-        SKIFF + "debug -it box --image=local/busybox:1 -- sh".split(), stdin=terminal, stdout=subprocess.PIPE, env=ENV
-    )
     os.write(master, b"[ -t 0 ] && echo $((6 * 7)); exit\n")
-    assert b"42\r" in process.communicate(timeout=60)[0], "the container has no terminal"
+    line = "debug -it box --image=local/busybox:1 -- sh"
+    assert b"42\r" in run(*command("ours", line), stdin=terminal, text=False, ok=False).stdout
 
 
-def diff_masks_the_last_applied_secret():
+def test_diff_masks_the_last_applied_secret():
     text = "apiVersion: v1\nkind: Secret\nmetadata: {name: masked, labels: {a: %s}}\nstringData: {password: hunter2}"
-    run(SKIFF, "apply -f -", text % "b")
-    done = run(SKIFF, "diff -f -", text % "c")
-    assert done.returncode == 1 and "last-applied" in done.stdout and "hunter2" not in done.stdout, done.stdout + done.stderr
+    kubectl("ours", "apply -f -", text % "b", ok=True)
+    done = kubectl("ours", "diff -f -", text % "c")
+    assert done.returncode == 1 and "last-applied" in done.stdout and "hunter2" not in done.stdout
 
 
-def watches_print_changes():
+def test_watches_print_changes(server, tmp_path):
     # The arguments, and the lines after the first change.
     cases = {
         "cm -l w -w": r"NAME +DATA +AGE\n(seen .*\n){2}",
@@ -355,37 +327,32 @@ def watches_print_changes():
         "cm seen -w --output-watch-events": r"EVENT +NAME.*\nADDED +seen.*\nMODIFIED +seen.*\n",
         "cm seen -w --output-watch-events -o 'go-template={{println .type .object.kind}}'": r"ADDED ConfigMap\n(MODIFIED ConfigMap\n){2}",
     }
-    run(SKIFF, "create configmap seen")
-    files = {line: cluster.data / f"watch{i}" for i, line in enumerate(cases)}
-    watches = [
-        subprocess.Popen(SKIFF + ["get", *shlex.split(line)], stdout=file.open("w"), env=ENV)
-        for line, file in files.items()
-    ]
+    server.api.create(manifest("ConfigMap", "seen"))
+    files = {line: tmp_path / str(i) for i, line in enumerate(cases)}
+    for line, file in files.items():
+        subprocess.Popen(command("ours", "get " + line), stdout=file.open("w"))
 
     def printed():
-        run(SKIFF, f"label --overwrite cm seen w={os.urandom(4).hex()}")
+        server.api.patch("configmap", "seen", {"metadata": {"labels": {"w": os.urandom(4).hex()}}})
         return all(file.read_text().count("\n") >= 3 for file in files.values())
 
-    try:
-        wait_for("three lines from each watch", printed)
-    finally:
-        for watch in watches:
-            watch.kill()
+    wait_for("three lines from each watch", printed)
     for line, file in files.items():
-        assert re.match(cases[line], file.read_text()), f"{line}:\n{file.read_text()}"
-    for line in "get cm,secret -w", "get cm absent -w -o name":
-        assert run(SKIFF, line).returncode == run(KUBECTL, line).returncode == 1, line
+        assert re.match(cases[line], file.read_text()), line
 
 
-def completion_runs_no_names():
-    def complete(line):
-        script = (
+@with_both
+@pytest.mark.parametrize("line", ["get cm,secret -w", "get cm absent -w -o name"])
+def test_an_impossible_watch_fails(program, line):
+    assert kubectl(program, line).returncode == 1
+
+
+def test_completion_runs_no_names(server):
+    script = (
             'skiff() { "$0" "$@"; }; source <(skiff completion bash); source <(skiff kubectl completion bash); '
             'COMP_WORDS=(skiff "$@"); COMP_CWORD=$#; _skiff_kubectl; echo "${COMPREPLY[*]}"'
         )
-        return run(["bash", "-c", script, str(cluster.skiff)], line).stdout.strip()
-
-    cluster.kubectl("create", "role", "$(>canary)", "--verb=get", "--resource=pods")
+    server.api.create(manifest("Role", "$(>canary)", RBAC + "/v1"))
     for line, expected in {
         "kubectl get role ''": r"\$\(\>canary\)",
         "kubectl -n shop get role r": "read",
@@ -395,97 +362,50 @@ def completion_runs_no_names():
         "kubectl rollo": "rollout",
         "und": "undo",
     }.items():
-        assert complete(line) == expected, f"{line}: {complete(line)}"
-    assert not (cluster.data / "canary").exists(), "the name of a Role was run"
+        assert run("bash", "-c", script, SKIFF, *shlex.split(line)).stdout.strip() == expected
+    assert not os.path.exists("canary")
 
 
-def start_proxy(program, *flags):
-    process = subprocess.Popen(program + ["proxy", "--port=0", *flags], stdout=subprocess.PIPE, text=True, env=ENV)
+def start_proxy(program, flags=""):
+    """Returns its port."""
+    process = subprocess.Popen(command(program, f"proxy --port=0 {flags}"), stdout=subprocess.PIPE, text=True)
     line = process.stdout.readline()
-    assert line.startswith("Starting to serve on 127.0.0.1:"), line
-    return process, int(line.split(":")[1])
+    assert line.startswith("Starting to serve on 127.0.0.1:")
+    return int(line.split(":")[1])
 
 
-def request(port, path, method="GET", body=None, **headers):
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=30)
-    connection.request(method, path, body, {name.replace("_", "-"): value for name, value in headers.items()})
-    return connection.getresponse()
+def create_through(port, name, **headers):
+    return request(port, MAPS, "POST", json.dumps({"metadata": {"name": name}}), **headers).status
 
 
-def proxy_filters_and_streams():
-    box, maps = "/api/v1/namespaces/default/pods/box", "/api/v1/namespaces/default/configmaps"
-    upgrade = dict(
-        Connection="Upgrade",
-        Upgrade="websocket",
-        Sec_WebSocket_Key="MDEyMzQ1Njc4OWFiY2RlZg==",
-        Sec_WebSocket_Version="13",
-        Sec_WebSocket_Protocol="v5.channel.k8s.io",
-    )
-    for name, program in ("theirs", KUBECTL), ("ours", SKIFF):
-        process, port = start_proxy(program)
-        try:
-            assert json.load(request(port, box))["kind"] == "Pod", "no pod"
-            for path, host, status in [
-                (box, "localhost", 200),
-                (box, "[::1]", 200),
-                (box, "evil.example", 403),
-                (box, "localhost.evil:1", 403),
-                (box + "x", "localhost:1", 404),
-                (box + "/exec", "localhost", 403),
-                (box + "/%61ttach", "localhost", 403),
-            ]:
-                assert request(port, path, Host=host).status == status, f"{name}: {host} {path}"
-            for path in ("/" + box, "/%2F" + box[1:], "/x/.." + box, "/%61pi" + box[4:], "http://localhost" + box):
-                assert (request(port, path + "/exec?command=true&stdout=true", **upgrade).status
-                    in (301, 307, 400, 403, 404)), f"{name}: {path}"
-            watch = request(port, f"{maps}?watch=1&fieldSelector=metadata.name={name}")
-            created = request(
-                port, maps, "POST", json.dumps({"metadata": {"name": name}}), Content_Type="application/json"
-            )
-            assert created.status == 201 and json.loads(watch.readline())["type"] == "ADDED", f"{name}: no event"
-            if program is SKIFF:  # kubectl does not check the origin
-                for origin, status in (
-                    ("http://evil.example", 403),
-                    ("null", 403),
-                    ("http://127.0.0.1:1", 403),
-                    (f"http://127.0.0.1:{port}", 409),
-                ):
-                    assert (request(port, maps, "POST", json.dumps({"metadata": {"name": name}}), Origin=origin).status
-                        == status), origin
-                assert request(port, box + "/portforward?ports=80", Origin="http://evil.example", **upgrade).status == 403, "a WebSocket"
-        finally:
-            process.kill()
-        process, port = start_proxy(program, "--api-prefix=/k8s", "--reject-paths=^$", "--reject-methods=DELETE")
-        try:
-            statuses = [
-                request(port, "/k8s" + box).status,
-                request(port, box).status,
-                request(port, "/k8s" + box, "DELETE").status,
-                request(port, f"/k8s{box}/exec?command=true&stdout=true", **upgrade).status,
-            ]
-            assert statuses == [200, 404, 403, 101], f"{name}: {statuses}"
-        finally:
-            process.kill()
+@with_both
+def test_proxy_filters_and_streams(program):
+    port = start_proxy(program)
+    assert json.load(request(port, BOX))["kind"] == "Pod"
+    for host, status in {"localhost": 200, "[::1]": 200, "evil.example": 403, "localhost.evil:1": 403}.items():
+        assert request(port, BOX, Host=host).status == status
+    assert request(port, BOX + "x", Host="localhost:1").status == 404
+    for path in "/exec", "/%61ttach":
+        assert request(port, BOX + path, Host="localhost").status == 403
+    for path in "/" + BOX, "/%2F" + BOX[1:], "/x/.." + BOX, "/%61pi" + BOX[4:], "http://localhost" + BOX:
+        assert request(port, path + EXEC, **UPGRADE).status in (301, 307, 400, 403, 404)
+    watch = request(port, f"{MAPS}?watch=1&fieldSelector=metadata.name={program}")
+    assert create_through(port, program, Content_Type="application/json") == 201
+    assert json.loads(watch.readline())["type"] == "ADDED"
 
 
-raise SystemExit(
-    harness.run_steps(
-        "kubectl tools",
-        [
-            start,
-            output_matches_kubectl,
-            kustomize_points_to_kubectl,
-            templates_match_kubectl,
-            a_crd_is_applied_before_its_objects_are_known,
-            mistakes_change_nothing,
-            debug_creates_what_kubectl_creates,
-            debug_attaches,
-            debug_uses_a_terminal,
-            diff_masks_the_last_applied_secret,
-            watches_print_changes,
-            completion_runs_no_names,
-            proxy_filters_and_streams,
-        ],
-        cluster,
-    )
-)
+def test_proxy_checks_the_origin_unlike_kubectl():
+    port = start_proxy("ours")
+    for origin in "http://evil.example", "null", "http://127.0.0.1:1":
+        assert create_through(port, "origin", Origin=origin) == 403
+    assert create_through(port, "origin", Origin=f"http://127.0.0.1:{port}") == 201
+    assert request(port, BOX + "/portforward?ports=80", Origin="http://evil.example", **UPGRADE).status == 403
+
+
+@with_both
+def test_proxy_takes_a_prefix_and_other_filters(program):
+    port = start_proxy(program, "--api-prefix=/k8s --reject-paths=^$ --reject-methods=DELETE")
+    assert request(port, "/k8s" + BOX).status == 200
+    assert request(port, BOX).status == 404
+    assert request(port, "/k8s" + BOX, "DELETE").status == 403
+    assert request(port, "/k8s" + BOX + EXEC, **UPGRADE).status == 101

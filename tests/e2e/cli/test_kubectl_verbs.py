@@ -1,16 +1,13 @@
 """Runs the same commands with `skiff kubectl` and kubectl in two namespaces. Output and exit codes
 must match, except as explained in DIFFERENT."""
-import difflib
-import os
+import functools
 import re
-import subprocess
 
-import harness
-from harness import Cluster, check, wait_for
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = Cluster()
+import tools
+from common import KUBERNETES, SKIFF, run, wait_for
+from manifests import busybox_pod, manifest, service
 
 WEB = """
 apiVersion: apps/v1
@@ -29,7 +26,8 @@ apiVersion: v1
 kind: ConfigMap
 metadata: {name: settings, labels: {tier: front}}
 data: {a: "1", b: "<two> & three"}
----
+"""
+BOATS = """
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: boats.example.com}
@@ -53,9 +51,10 @@ spec:
 )
 BOAT = "apiVersion: example.com/v1\nkind: Boat\nmetadata: {name: ark}\nspec: {crew: 8}\n"
 
-# Described objects have one key, because older kubectl versions print keys in random order. Commands run in order,
-# one per line, and share state. A line "stdin:NAME" sets the next command's input.
+# Each paragraph is a test, and starts with its name. A prefix "stdin:NAME" sets a command's input.
+# Described objects have one key, because older kubectl versions print keys in random order.
 COMMANDS = r"""
+get
 get deployments
 get deploy web -o wide
 get deploy web -o name
@@ -84,6 +83,8 @@ get --raw /readyz
 get cm settings nothing -o name
 get deploy/web cm/settings -o name
 get cm settings -o nonsense
+
+labels
 label cm settings a=b
 label cm settings a=c
 label cm settings a=c --overwrite
@@ -96,6 +97,8 @@ label cm --all q=r --dry-run=client
 annotate cm settings note=hello
 annotate cm settings note=bye
 annotate cm settings note-
+
+deployments
 scale deploy web --replicas=2
 scale deploy/web --replicas=1 --current-replicas=2
 scale deploy/web --replicas=1 --current-replicas=7
@@ -112,6 +115,8 @@ rollout resume deploy/web
 rollout restart deploy/web
 rollout status deploy/web --timeout=40s
 rollout history deploy/nothing
+
+sets
 stdin:sets create -f -
 rollout status ds/each
 rollout status sts/row
@@ -127,10 +132,14 @@ get ds/each sts/row -o jsonpath={..env}
 stdin:sets rollout status -f -
 rollout restart deploy -l tier=none
 rollout restart ds
+
+jobs-and-ingresses
 create ingress i --class=c --rule=a/b*=s:80,tls=x --rule=a/=t:web --rule=/*=s:1 --dry-run=client -o yaml
 create cronjob yearly --image=b --schedule=@yearly
 create job j --from=cronjob/yearly --dry-run=server -o jsonpath={.metadata.annotations}{..image}{..ownerReferences..name}
 describe cronjob yearly
+
+patch-and-delete
 patch cm settings -p {"data":{"c":"3"}}
 patch cm settings --type=merge -p {"data":{"c":null}}
 patch cm settings --type=json -p [{"op":"add","path":"/data/d","value":"4"}]
@@ -138,6 +147,11 @@ patch cm settings --type=json -p [{"op":"add","path":"/data/e","value":"5"}] --d
 create configmap made --from-literal=x=1 --from-literal=y=a,b
 create configmap made --from-literal=x=1
 create secret generic hidden --from-literal=pass=word
+delete cm made settings
+delete cm nothing
+delete cm nothing --ignore-not-found
+
+generators
 create secret generic hidden2 --from-literal=pass=word --dry-run=client -o yaml
 create namespace elsewhere --dry-run=client -o yaml
 create deployment d --image=nginx:1 --port=80 --replicas=2 --dry-run=client -o yaml
@@ -153,6 +167,8 @@ create serviceaccount robot
 create quota q --hard=pods=3 --dry-run=client -o yaml
 create poddisruptionbudget p --selector=a=b --min-available=1 --dry-run=client -o yaml
 create priorityclass pc --value=10 --dry-run=client -o yaml
+
+pods
 run one --image=skiff/demo --dry-run=client -o yaml
 run one --image=skiff/demo --port=80 --env=A=b --labels=x=y --dry-run=client -o yaml -- demo --port 80
 run one --image=skiff/demo --image-pull-policy=Never
@@ -170,6 +186,11 @@ logs one
 logs one --tail=1
 logs nobody
 autoscale deploy web --max=3
+delete pod one --grace-period=0
+delete deploy --all
+get deploy
+
+custom-resources
 stdin:boat apply -f -
 stdin:boat apply -f -
 stdin:boat diff -f -
@@ -178,6 +199,10 @@ stdin:boat replace -f - --force --dry-run=server
 delete boat ark --dry-run=server
 get boats
 get bt ark -o jsonpath={.spec.crew}
+delete boat ark
+stdin:boat delete -f - --ignore-not-found
+
+discovery
 explain boats.spec
 explain boats
 explain cm.data
@@ -189,16 +214,10 @@ api-resources --api-group=example.com
 cordon nobody
 taint nodes nobody a=b:NoSchedule
 config current-context
-delete pod one --grace-period=0
-delete cm made settings
-delete cm nothing
-delete cm nothing --ignore-not-found
-delete boat ark
-stdin:boat delete -f - --ignore-not-found
-delete deploy --all
-get deploy
 frobnicate
 """
+SCRIPTS = {name: lines for name, *lines in map(str.splitlines, COMMANDS.strip().split("\n\n"))}
+DEFAULT_TIER = "get", "patch-and-delete", "pods", "custom-resources"
 
 # Intended differences, with their reasons.
 DIFFERENT = {
@@ -208,19 +227,19 @@ DIFFERENT = {
 }
 
 
-def normal(text, namespace):
+def normal(text, namespace, release):
     text = text.replace(namespace, "NS")
     text = re.sub(r"\b[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}\b", "UID", text)
     text = re.sub(r'(resourceVersion"?: )"\d+"', r"\1N", text)
     text = re.sub(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z", "TIME", text)
     text = re.sub(r"\w{3}, \d\d \w{3} \d{4} \d\d:\d\d:\d\d [+-]\d{4}", "TIME", text)
-    text = re.sub(r"/tmp/(LIVE|MERGED)-\w+", r"\1", text)
+    text = re.sub(r"/\S+/(LIVE|MERGED)-\w+", r"\1", text)
     text = re.sub(r"\b(\d+m)?\d+s\b", "AGE", text)
     text = re.sub(r"10\.43\.\d+\.\d+", "IP", text)
     # Rollout progress messages depend on timing.
     text = re.sub(r"(Waiting for [^\n]*\n)+", "", text)
     text = re.sub(r" +", " ", text)  # columns are as wide as the ages in them
-    if harness.KUBECTL < "1.34":  # older ones print an empty member, and do not say what they delete from
+    if release < "1.34":  # older ones print an empty member, and do not say what they delete from
         text = re.sub(r"^Time Zone: +<unset>\n", "", text, flags=re.M)  # and do not describe this field
         text = re.sub(r"metadata:\n creationTimestamp: null\n (spec|template):", r"metadata: {}\n \1:", text)
         text = text.replace(" creationTimestamp: null\n", "").replace(" deleted from NS namespace", " deleted")
@@ -228,155 +247,102 @@ def normal(text, namespace):
     return text
 
 
-def run(program, namespace, line, data):
-    args = [word.replace("range_", "range ") for word in line.split()]
-    env = dict(os.environ, KUBECONFIG=str(cluster.kubeconfig), TERM="dumb")
-    split = args.index("--") if "--" in args else len(args)
-    args[split:split] = ["-n", namespace]
-    done = subprocess.run(
-        program + args, capture_output=True, text=True, errors="replace", env=env, input=data, timeout=60
-    )
-    return done.returncode, normal(done.stdout, namespace), normal(done.stderr, namespace)
+@pytest.fixture(scope="module", autouse=True)
+def boats(server):
+    server.api.create(BOATS)
+    server.api.wait_condition("crd", "boats.example.com", "Established")
 
 
-def start():
-    cluster.start()
-    cluster.kubectl("apply", "-f", "-", stdin=WEB.split("---")[2])
-    for namespace in ("theirs", "ours00"):
-        cluster.kubectl("create", "namespace", namespace)
-        cluster.kubectl("apply", "-n", namespace, "-f", "-", stdin="---".join(WEB.split("---")[:2]))
-    for namespace in ("theirs", "ours00"):
-        cluster.kubectl("rollout", "status", "-n", namespace, "deploy/web", "--timeout=60s")
-    wait_for("the custom resource", lambda: cluster.kubectl("get", "boats", ok=False).returncode == 0)
+def kubectl(server, program, namespace, line, *args, **options):
+    words = [word.replace("range_", "range ") for word in line.split()] + list(args)
+    end = words.index("--") if "--" in words else len(words)
+    words[end:end] = ["-n", namespace]
+    return run("env", f"KUBECONFIG={server.kubeconfig}", "TERM=dumb", *program, *words, errors="replace", **options)
 
 
-def output_matches_kubectl():
-    wrong = []
-    count = 0
-    for line in COMMANDS.strip().splitlines():
-        data = None
-        if line.startswith("stdin:"):
-            name, line = line.removeprefix("stdin:").split(" ", 1)
-            data = {"boat": BOAT, "sets": SETS}[name]
-        count += 1
-        theirs = run([str(harness.tools_dir() / "kubectl")], "theirs", line, data)
-        ours = run([cluster.skiff, "kubectl"], "ours00", line, data)
-        same = theirs == ours
-        if same == (line not in DIFFERENT):
-            continue
-        if same:
-            wrong.append(f"{line}: says the same now: take it out of DIFFERENT")
-            continue
-        text = []
-        for name, a, b in (("stdout", theirs[1], ours[1]), ("stderr", theirs[2], ours[2])):
-            text += difflib.unified_diff(
-                a.splitlines(), b.splitlines(), f"kubectl {name}", f"skiff {name}", lineterm="", n=1
-            )
-        wrong.append(f"{line}: exit codes {theirs[0]}, {ours[0]}\n" + "\n".join(text[:40]))
-    print(f"     {count} commands, {len(wrong)} not as expected")
-    assert not wrong, "\n\n".join(wrong)
+@pytest.fixture
+def built_in(server, api):
+    return functools.partial(kubectl, server, [SKIFF, "kubectl"], api.namespace)
 
 
-def a_short_command_is_no_failure():
-    code, output, stderr = run(
-        [cluster.skiff, "kubectl"],
-        "ours00",
-        "run short --image=skiff/demo --restart=Never --rm -i --command -- /skiff version",
-        "",
-    )
-    assert code == 0 and "deleted" in output, output + stderr
+@pytest.mark.parametrize("release", [KUBERNETES, pytest.param("1.30", marks=pytest.mark.full)])
+@pytest.mark.parametrize("script", [s if s in DEFAULT_TIER else pytest.param(s, marks=pytest.mark.full) for s in SCRIPTS])
+def test_output_matches_kubectl(server, script, release):
+    suffix = f"{script}-{release.replace('.', '-')}"
+    programs = {f"real-{suffix}": [tools.kubectl(release)], f"ours-{suffix}": [SKIFF, "kubectl"]}
+    for namespace in programs:
+        server.api.create_namespace(namespace)
+        server.kubectl("apply", "-n", namespace, "-f", "-", input=WEB)
+    for namespace in programs:
+        server.api.wait("configmap", "kube-root-ca.crt", namespace=namespace)
+        server.api.wait_rollout("deployment", "web", namespace=namespace)
+
+    def result(namespace, line):
+        source, line = re.fullmatch(r"(?:stdin:(\w+) )?(.*)", line).groups()
+        data = {"boat": BOAT, "sets": SETS, None: None}[source]
+        done = kubectl(server, programs[namespace], namespace, line, input=data, ok=False)
+        return done.returncode, normal(done.stdout, namespace, release), normal(done.stderr, namespace, release)
+
+    for line in SCRIPTS[script]:
+        theirs, ours = (result(namespace, line) for namespace in programs)
+        if line in DIFFERENT:
+            assert ours != theirs, f"take it out of DIFFERENT: {line}"
+        else:
+            assert ours == theirs, line
 
 
-def dependents_are_deleted_only_on_request():
-    def delete(cascade):
-        return run([cluster.skiff, "kubectl"], "ours00", f"delete cm parent --cascade={cascade} --wait=false", "")[0]
+def test_a_short_command_is_no_failure(built_in):
+    line = "run short --image=skiff/demo --restart=Never --rm -i --command -- /skiff version"
+    assert "deleted" in built_in(line, input="").stdout
 
-    cluster.kubectl("create", "-n", "ours00", "configmap", "parent")
-    uid = cluster.json("get", "-n", "ours00", "cm", "parent")["metadata"]["uid"]
+
+def test_dependents_are_deleted_only_on_request(api, built_in):
+    uid = api.create(manifest("ConfigMap", "parent"))["metadata"]["uid"]
     owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "parent", "uid": uid}
-    metadata = {"name": "child", "namespace": "ours00", "ownerReferences": [owner]}
-    cluster.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
-    assert delete("orphans") != 0, "a misspelled policy was accepted"
-    assert delete("false") == 0, "kubectl's older name for orphan was refused"
-    wait_for(
-        "an orphan", lambda: not cluster.json("get", "-n", "ours00", "cm", "child")["metadata"].get("ownerReferences")
-    )
+    api.create(manifest("ConfigMap", "child", metadata={"ownerReferences": [owner]}))
+    assert built_in("delete cm parent --cascade=orphans --wait=false", ok=False).returncode != 0
+    built_in("delete cm parent --cascade=false --wait=false")  # kubectl's older name for orphan
+    api.wait("configmap", "child", lambda child: not child["metadata"].get("ownerReferences"))
 
 
-def built_in_kinds_win_over_custom_ones():
-    crd = WEB.split("---")[2].replace("boat", "service").replace("Boat", "Service").replace("[bt]", "[ksvc]")
-    cluster.kubectl("apply", "-f", "-", stdin=crd)
-    wait_for("discovery", lambda: run([cluster.skiff, "kubectl"], "default", "get ksvc", "")[0] == 0)
-    result = run([cluster.skiff, "kubectl"], "default", "get services,boats -o name", "")
-    assert "service/kubernetes" in result[1], str(result)
+def test_built_in_kinds_win_over_custom_ones(api, built_in):
+    api.create(service("web", "web", [{"port": 80}]))
+    api.create(BOATS.replace("boat", "service").replace("Boat", "Service").replace("[bt]", "[ksvc]"))
+    wait_for("discovery", lambda: built_in("get ksvc", ok=False).returncode == 0)
+    assert "service/web" in built_in("get services,boats -o name").stdout
+    api.delete("crd", "services.example.com")
 
 
-def an_empty_type_is_refused():
-    for words in ["explain", ""], ["explain", ".spec"], ["logs", "/a"]:
-        result = run([cluster.skiff, "kubectl", *words], "default", "", "")
-        assert result[0] == 1 and "resource type" in result[2], str(result)
+@pytest.mark.parametrize("verb, argument", [("explain", ""), ("explain", ".spec"), ("logs", "/a")])
+def test_an_empty_type_is_refused(built_in, verb, argument):
+    done = built_in(verb, argument, ok=False)
+    assert done.returncode == 1 and "resource type" in done.stderr
 
 
-def delete_times_out():
-    for name in "held-a", "held-b":
-        metadata = {"name": name, "namespace": "ours00", "finalizers": ["example.com/hold"]}
-        cluster.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
-    code, out, errors = run([cluster.skiff, "kubectl"], "ours00", "delete cm held-a held-b --timeout=200ms", "")
-    assert code == 1 and out.count("deleted") == 2 and "timed out" in errors, out + errors
+def test_deletion_and_forced_replacement_time_out(api, built_in):
+    api.create(*(manifest("ConfigMap", name, metadata={"finalizers": ["example.com/hold"]}) for name in "ab"))
+    done = built_in("delete cm a b --timeout=200ms", ok=False)
+    assert done.returncode == 1 and done.stdout.count("deleted") == 2 and "timed out" in done.stderr
+    text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}"
+    assert "timed out" in built_in("replace --force --timeout=200ms -f -", input=text, ok=False).stderr
 
 
-def skiff_kubectl(line, data=""):
-    """Returns the output and the errors."""
-    return "".join(run([cluster.skiff, "kubectl"], "ours00", line, data)[1:])
+def idle_pod(name, **fields):
+    return busybox_pod(name, metadata={"labels": {"app": "idle"}}, schedulerName="none", **fields)
 
 
-def create_idle_pod(name, app, env=(), **spec):
-    metadata = {"name": name, "namespace": "ours00", "labels": {"app": app}}
-    spec.update(schedulerName="none", containers=[{"name": "a", "image": "a", "env": env}])
-    cluster.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+def test_logs_prefers_a_scheduled_pod(api, built_in):
+    api.create(service("idle", "idle", [{"port": 80}]), idle_pod("a"), idle_pod("b", nodeName="absent"))
+    assert "using pod/b" in built_in("logs service/idle", ok=False).stderr
 
 
-def a_forced_replacement_waits_for_the_deletion():
-    output = skiff_kubectl(
-        "replace --force --timeout=200ms -f -", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: held-a}"
-    )
-    assert "timed out" in output
+def test_immediate_deletion_requires_force(api, built_in):
+    api.create(idle_pod("bound", nodeName="unreachable", terminationGracePeriodSeconds=30))
+    built_in("delete pod bound --grace-period=0 --wait=false")
+    assert api.get("pod", "bound")["metadata"]["deletionGracePeriodSeconds"] == 1
 
 
-def logs_prefers_a_scheduled_pod():
-    cluster.kubectl("create", "-n", "ours00", "service", "clusterip", "idle", "--tcp=80")
-    create_idle_pod("idle-a", "idle")
-    create_idle_pod("idle-b", "idle", nodeName="absent")
-    output = skiff_kubectl("logs service/idle")
-    assert "using pod/idle-b" in output
-
-
-def immediate_deletion_requires_force():
-    create_idle_pod("bound", "bound", nodeName="unreachable")
-    skiff_kubectl("delete pod bound --grace-period=0 --wait=false")
-    metadata = cluster.json("get", "-n", "ours00", "pod", "bound")["metadata"]
-    assert metadata["deletionGracePeriodSeconds"] == 1, metadata
-
-
-def describe_resolves_labels_in_variables():
-    create_idle_pod(
-        "env", "blue", [{"name": "APP", "valueFrom": {"fieldRef": {"fieldPath": "metadata.labels['app']"}}}]
-    )
-    output = skiff_kubectl("describe pod env")
-    assert "APP: blue" in output
-
-
-STEPS = [
-    start,
-    output_matches_kubectl,
-    a_short_command_is_no_failure,
-    dependents_are_deleted_only_on_request,
-    built_in_kinds_win_over_custom_ones,
-    an_empty_type_is_refused,
-    delete_times_out,
-    a_forced_replacement_waits_for_the_deletion,
-    logs_prefers_a_scheduled_pod,
-    immediate_deletion_requires_force,
-    describe_resolves_labels_in_variables,
-]
-raise SystemExit(harness.run_steps("kubectl verbs", STEPS, cluster))
+def test_describe_resolves_labels_in_variables(api, built_in):
+    variable = {"name": "APP", "valueFrom": {"fieldRef": {"fieldPath": "metadata.labels['app']"}}}
+    api.create(idle_pod("env", container={"env": [variable]}))
+    assert re.search("APP: +idle", built_in("describe pod env").stdout)

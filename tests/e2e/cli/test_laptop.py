@@ -1,121 +1,32 @@
-"""A rootless cluster on a nearly full disk shares the host's names, logins and folders, and has nodes like machines.
-
-With arguments: only the named steps."""
+"""A rootless cluster on a nearly full disk shares the host's names, logins and folders, and has nodes like machines."""
 import base64
-import http.client
+import functools
 import json
 import os
+import pathlib
 import re
 import signal
 import socket
 import ssl
-import subprocess
-import sys
 import threading
 
-import debian
-import harness
-from harness import busybox_pod, check, wait_for
-from local_clusters import LocalCluster
+import pytest
 
+import debian
+from api import condition
+from common import run, sh, wait_for
+from images import Registry, busybox_rootfs, digest, image_config, layer_of
+from local_clusters import LocalUser, fetch
+from manifests import busybox_pod, manifest, service
+from pods import pod_with, start_pods
+
+pytestmark = pytest.mark.long
 UID = 12351
 LAN = "192.0.2.1"
 PASSWORD = "open sesame"
 HELLO = "busybox says hello"
-
-harness.fetch_kubectl()
-harness.enter_namespace()
-debian.mount_over_host()  # also lets the test change /etc
-
-
-def sh(*args):
-    subprocess.run([str(word) for word in args], check=True)
-
-
-if subprocess.run(["unshare", "-Ur", "true"], capture_output=True, user=UID, group=UID, extra_groups=[]).returncode:
-    harness.skip("this machine gives users no namespaces")
-
-
-class Laptop(LocalCluster):
-    """A user with subordinate IDs and FUSE, whose clusters are on a disk that is 97% full."""
-
-    def __init__(self):
-        super().__init__(UID)
-        self.registry = None
-        self.cluster = self.data / "skiff/clusters/default"
-        self.env["PATH"] = f"{self.home}/bin:{self.env['PATH']}"
-        self.env["XDG_RUNTIME_DIR"] = str(self.home / "run")
-        for name, text in (
-            ("passwd", harness.text_of("/etc/passwd") + f"dev:x:{UID}:{UID}::{self.home}:/bin/sh\n"),
-            ("subuid", "dev:3100000:65536\n"),
-            ("subgid", "dev:4100000:65536\n"),
-            ("hosts", f"127.0.0.1 localhost shop.test\n{LAN} nas.test\n"),
-            ("resolv.conf", "nameserver 127.0.0.1\nsearch corp.test\n"),
-        ):
-            sh("rm", "-f", f"/etc/{name}")
-            with open(f"/etc/{name}", "w") as file:
-                file.write(text)
-        sh("mknod", "-m", "666", self.home / "fuse", "c", "10", "229")
-        sh("mount", "--bind", self.home / "fuse", "/dev/fuse")
-        sh("truncate", "-s", "16G", self.home / "disk")
-        sh("mkfs.ext4", "-q", "-m0", "-O", "^has_journal", self.home / "disk")
-        self.data.mkdir()
-        sh("mount", "-o", "loop,noinit_itable", self.home / "disk", self.data)
-        disk = os.statvfs(self.data)
-        sh("fallocate", "-l", (disk.f_bavail - disk.f_blocks * 3 // 100) * disk.f_frsize, self.data / "photos")
-        os.chown(self.data, UID, UID)
-
-    def write(self, name, text, mode=0o644):
-        self.run("mkdir", "-p", (self.home / name).parent)
-        (self.home / name).write_text(text)
-        (self.home / name).chmod(mode)
-        os.chown(self.home / name, UID, UID)
-
-    def create(self, *objects):
-        self.write("objects.json", "".join(map(json.dumps, objects)))
-        self.kubectl("apply", "-f", "objects.json")
-
-    def start_pods(self, *pods):
-        self.create(*pods)
-        self.kubectl("wait", "--for=condition=Ready", "--timeout=80s", *(f"pod/{p['metadata']['name']}" for p in pods))
-
-    def get(self, what, path):
-        return self.kubectl("get", *what.split(), f"-o=jsonpath={{{path}}}", "--ignore-not-found")
-
-    def shell(self, pod, script):
-        done = self.run(self.kubectl_file, "exec", pod, "--", "sh", "-c", script, ok=False)
-        return (done.stdout + done.stderr).strip()
-
-    def on_node(self, node, script):
-        done = self.run(self.skiff, "node", "shell", node, "--", "sh", "-c", script, ok=False)
-        return (done.stdout + done.stderr).strip()
-
-    def refused(self, cause, *args):
-        done = self.run(self.skiff, *args, ok=False)
-        assert done.returncode == 1 and cause in done.stderr, f"skiff {' '.join(args)}: {done.stdout}{done.stderr}"
-
-    def import_image(self, name, version):
-        """Returns its ID."""
-        archive = self.home / "image.tar"
-        layers = [harness.busybox_rootfs(), harness.layer_of(version=version.encode())]
-        harness.docker_archive(archive, name, ["sh"], layers=layers)
-        archive.chmod(0o644)
-        self.up("image", "import", archive)
-        return harness.digest(harness.image_config(layers, ["sh"]))
-
-    def images(self):
-        return {image["id"] for image in json.loads(self.up("image", "ls", "-o", "json"))["items"]}
-
-    def remove(self):
-        self.up("down", "--all", ok=False)
-        if self.registry:
-            self.registry.stop()
-        subprocess.run(["umount", "-l", self.data])
-        super().remove()
-
-
-laptop = Laptop()
-ports = {}
+PRIVATE = "localhost:5000/private:"
+WEB = busybox_pod("web", "httpd -f -p 8080 -h /www", metadata={"labels": {"app": "web"}}, nodeName="node-2")
 
 
 def name_server(server):
@@ -132,188 +43,217 @@ def name_server(server):
         server.sendto(header + packet[12 : end + 4] + answer, client)
 
 
-def fetch(address, port, **headers):
-    connection = http.client.HTTPConnection(address, port, timeout=10)
-    try:
-        connection.request("GET", "/", headers={name.replace("_", "-"): value for name, value in headers.items()})
-        response = connection.getresponse()
-        return response.read().decode().strip() if response.status == 200 else response.status
-    except OSError:
-        return 0
-    finally:
-        connection.close()
-
-
-def pod_with_volume(name, node, volume, **spec):
-    return busybox_pod(
-        name,
-        container={"volumeMounts": [{"name": "v", "mountPath": "/v"}]},
-        nodeSelector={"kubernetes.io/hostname": node},
-        volumes=[{"name": "v", **volume}],
-        **spec,
-    )
-
-
-def start():
+@pytest.fixture(scope="module")
+def user():
+    """Has subordinate IDs and FUSE, and keeps clusters on a disk that is 97% full."""
+    debian.mount_over_host()  # also lets the test change /etc
+    user = LocalUser(UID, 3_100_000, 4_100_000)
+    user.env.update(PATH=f"{user.home}/bin:{user.env['PATH']}", XDG_RUNTIME_DIR=str(user.home / "run"))
+    user.write("src/main.c", "int main;\n")
+    script = f"""set -e
+        rm -f /etc/hosts /etc/resolv.conf
+        mknod -m 666 fuse c 10 229; mount --bind fuse /dev/fuse
+        mkfs.ext4 -q -m0 -O ^has_journal disk 16G
+        mkdir data; mount -o loop,noinit_itable disk data; chown {UID}:{UID} data
+        ip address add {LAN} dev lo; ip route add 10.43.7.0/24 dev lo"""
+    sh(script, cwd=user.home)
+    disk = os.statvfs(user.data)
+    run("fallocate", "-l", (disk.f_bavail - disk.f_blocks * 3 // 100) * disk.f_frsize, user.data / "photos")
+    pathlib.Path("/etc/hosts").write_text(f"127.0.0.1 localhost shop.test\n{LAN} nas.test\n")
+    pathlib.Path("/etc/resolv.conf").write_text("nameserver 127.0.0.1\nsearch corp.test\n")
     server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     server.bind(("127.0.0.1", 53))
     threading.Thread(target=name_server, args=[server], daemon=True).start()
-    sh("ip", "address", "add", LAN, "dev", "lo")
-    sh("ip", "route", "add", "10.43.7.0/24", "dev", "lo")
-    laptop.write("src/main.c", "int main;\n")
-    laptop.write(".ssh/key", "canary\n", 0o600)
+    yield user
+    user.skiff("down --all")
+
+
+@pytest.fixture(scope="module")
+def up(user):
     flags = "--nodes 3 --address 0.0.0.0 --labels node-2:zone=b --node-size cpu=1,node-2:cpu=3,node-2:memory=1Gi"
-    done = laptop.run(laptop.skiff, "up", *flags.split(), "--mounts", "src:/src:squash")
-    assert done.stderr.count("overlaps") == 1 and "10.43.7.0/24" in done.stderr, done.stderr
-    ports["ingress"] = int(re.search(r"NAME.localhost:(\d+)", done.stdout)[1])
-    ports["services"] = int(re.search(r"svc.localhost:(\d+)", done.stdout)[1])
-    laptop.import_image("local/busybox:1", "1")
-    laptop.start_pods(busybox_pod("web", "httpd -f -p 8080 -h /www", nodeName="node-2"))
-    laptop.kubectl("label", "pod/web", "app=web")
-    laptop.kubectl("expose", "pod/web", "--port=80", "--target-port=8080")
-    pressure = laptop.get("nodes", '.items[*].status.conditions[?(@.type=="DiskPressure")].status')
-    assert pressure == "False False False", f"DiskPressure: {pressure}"
+    return user.skiff(f"up {flags} --mounts src:/src:squash")
 
 
-def replaced_images_are_collected():
-    used = laptop.import_image("shop:dev", "used")
-    laptop.start_pods(busybox_pod("shop", container={"image": "shop:dev"}, nodeName="node-3"))
-    unused = laptop.import_image("shop:dev", "unused")
-    current = laptop.import_image("shop:dev", "current")
-    wait_for("the unused image to go", lambda: unused not in laptop.images())
-    assert laptop.up("image", "prune") == "" and {used, current} <= laptop.images(), "another image was removed"
-    assert laptop.shell("shop", "cat /version") == "used", "a container on another node lost its image"
-    laptop.kubectl("delete", "pod/shop")
-    wait_for("the old image to go", lambda: used not in laptop.images(), 60)
-    output = laptop.up("image", "prune", "--all")
-    assert output.split() == ["shop:dev"] and len(laptop.images()) == 2, output
+@pytest.fixture(scope="module")
+def api(user, up):
+    user.load()
+    api = user.api()
+    api.create(service("web", "web", [{"port": 80}]))
+    start_pods(api, WEB)
+    return api
 
 
-class ClusterRegistry(harness.Registry):
-    def __init__(self):
-        self.host, self.port, self.headers = "127.0.0.1", 5005, {}
+@pytest.fixture
+def services_port(up):
+    return int(re.search(r"svc.localhost:(\d+)", up.stdout)[1])
 
+
+@pytest.fixture
+def registry(tmp_path):
+    registry = Registry(tmp_path, closed=True)
+    for tag in "docker", "podman", "helper":
+        registry.push("private", tag, ["sleep", tag])
+
+
+def shell(api, pod, script):
+    return api.sh(pod, "exec 2>&1; " + script, ok=False).strip()
+
+
+def on_node(user, node, script):
+    done = user.skiff(f"node shell {node} -- sh -c", script, ok=False)
+    return done.stdout + done.stderr
+
+
+def pod_with_volume(name, node, volume, **spec):
+    return pod_with(name, volume, nodeSelector={"kubernetes.io/hostname": node}, **spec)
+
+
+def test_up_warns_of_an_overlapping_route(up):
+    assert up.stderr.count("overlaps") == 1 and "10.43.7.0/24" in up.stderr
+
+
+def test_the_nodes_have_no_disk_pressure(api):
+    assert [condition(node, "DiskPressure")["status"] for node in api.list("node")] == ["False"] * 3
+
+
+def test_replaced_images_are_collected(user, api):
+    def load(version):
+        user.load(layer_of(version=version), name="shop:dev")
+        return digest(image_config([busybox_rootfs(), layer_of(version=version)], ["sh"]))
+
+    def images():
+        return {image["id"] for image in json.loads(user.skiff("image ls -o json").stdout)["items"]}
+
+    wait_for("the images of other tests to go", lambda: user.skiff("image prune --all") and len(images()) == 2)
+    used = load(b"used")
+    start_pods(api, busybox_pod("shop", container={"image": "shop:dev"}, nodeName="node-3"))
+    unused, current = load(b"unused"), load(b"current")
+    wait_for("the unused image to go", lambda: unused not in images(), 30)
+    assert user.skiff("image prune").stdout == "" and {used, current} <= images()
+    assert api.sh("shop", "cat /version") == "used"
+    api.delete("pod", "shop")
+    wait_for("the old image to go", lambda: used not in images(), 60)
+    assert user.skiff("image prune --all").stdout.split() == ["shop:dev"] and len(images()) == 2
+
+
+class SingleRequestUploads(Registry):
     def push_blob(self, repository, data):
-        self.call("POST", f"/v2/{repository}/blobs/uploads/?digest={harness.digest(data)}", data)
+        self.call("POST", f"/v2/{repository}/blobs/uploads/?digest={digest(data)}", data)
 
 
-def the_registry_is_pruned():
-    layers = {}
+def test_the_registry_is_pruned(user, api):
+    layers = {version: layer_of(version=version.encode()) for version in ("running", "replaced", "tagged")}
 
-    def push(tag, version):
-        layers[version] = harness.layer_of(version=version.encode())
-        ClusterRegistry().push("app", tag, ["sh"], [harness.busybox_rootfs(), layers[version]])
+    def push(version):
+        SingleRequestUploads.at(5005).push("app", "dev", ["sh"], [busybox_rootfs(), layers[version]])
 
     def stored():
-        blobs = {f"sha256:{path.name}" for path in (laptop.cluster / "registry/blobs").iterdir()}
-        return [version for version, layer in layers.items() if harness.digest(layer) in blobs]
+        blobs = {f"sha256:{name}" for name in os.listdir(user.clusters / "default/registry/blobs")}
+        return [version for version, layer in layers.items() if digest(layer) in blobs]
 
-    push("dev", "running")
-    laptop.start_pods(busybox_pod("app", container={"image": "localhost:5005/app:dev"}, nodeName="node-3"))
-    push("dev", "replaced")
-    push("dev", "tagged")
-    laptop.up("image", "prune")
+    push("running")
+    start_pods(api, busybox_pod("app", container={"image": "localhost:5005/app:dev"}, nodeName="node-3"))
+    push("replaced")
+    push("tagged")
+    user.skiff("image prune")
     assert stored() == ["running", "tagged"]
-    laptop.up("image", "pull", "localhost:5005/app:dev")
-    laptop.kubectl("delete", "pod/app")
-    wait_for("an empty registry", lambda: laptop.up("image", "prune", "--all") is not None and not stored())
+    user.skiff("image pull localhost:5005/app:dev")
+    api.delete("pod", "app")
+    wait_for("an empty registry", lambda: user.skiff("image prune --all") and not stored())
 
 
-def failed_commands_change_nothing():
-    before = sorted(os.listdir(laptop.data / "skiff"))
-    laptop.refused("in use", "server")
-    left = set(os.listdir(laptop.data / "skiff")) - {*before, "run.error"}
-    assert not left, f"the server left {left}"
-    laptop.write("kubelet.yaml", "{kind: KubeletConfiguration, maxPods: many}")
-    command = [laptop.skiff, "server", "--https-port", "7443", "--disable", "kubelet"]
-    with subprocess.Popen(command, env=laptop.env, user=UID, group=UID, stderr=subprocess.DEVNULL) as server:
-        try:
-            wait_for("the server", (laptop.data / "skiff/kubeconfig").exists)
-            laptop.refused("failed to choose a cluster", "image", "ls")
-        finally:
-            server.kill()
-    assert "local/busybox" in laptop.up("image", "ls"), "a stopped server was chosen"
-    laptop.refused("--images", "up", "new", "--images", "./missing.tar")
-    laptop.refused("maxPods", "up", "new", "--", "--kubelet-config", "kubelet.yaml")
+def test_a_server_beside_the_cluster_matters_only_while_it_runs(user, api):
+    before = os.listdir(user.data / "skiff")
+    assert "in use" in user.refused("server")
+    assert set(os.listdir(user.data / "skiff")) <= {*before, "run.error"}
+    server = user.spawn("server --https-port 7443 --disable kubelet")
+    wait_for("the server", (user.data / "skiff/kubeconfig").exists)
+    assert "failed to choose a cluster" in user.refused("image ls")
+    server.kill()
+    server.wait()
+    assert "local/busybox" in user.skiff("image ls").stdout
+
+
+def test_a_failed_up_leaves_no_cluster(user, up):
+    user.write("kubelet.yaml", "{kind: KubeletConfiguration, maxPods: many}")
+    assert "--images" in user.refused("up new --images ./missing.tar")
+    assert "maxPods" in user.refused("up new -- --kubelet-config kubelet.yaml")
     # The command keeps the server from becoming ready.
-    command = [laptop.skiff, "up", "interrupted", "--", "--encryption-keys-command", "sleep 100"]
-    with subprocess.Popen(command, env=laptop.env, user=UID, group=UID, stderr=subprocess.PIPE, text=True) as up:
-        wait_for("the new cluster", lambda: "interrupted" in laptop.up("ls", "-o", "name"))
-        up.send_signal(signal.SIGINT)
-        output = up.stderr.read()
-    assert "skiff up: interrupted" in output
-    assert laptop.up("ls", "-o", "name").split() == ["default"], "a failed command left a cluster"
+    process = user.spawn("up interrupted -- --encryption-keys-command 'sleep 100'")
+    wait_for("the new cluster", lambda: "interrupted" in user.listed())
+    process.send_signal(signal.SIGINT)
+    assert "skiff up: interrupted" in process.communicate()[1]
+    assert list(user.listed()) == ["default"]
 
 
-def pods_know_the_hosts_names():
+def test_loopback_names_lead_pods_to_the_ingress_and_nowhere_else(user, up, api, services_port):
+    port = int(re.search(r"NAME.localhost:(\d+)", up.stdout)[1])
     hosts = ["shop.localhost", "shop.test", "shop.loop.example"]
-    laptop.kubectl("create", "ingress", "web", *(f"--rule={host}/*=web:80" for host in hosts))
-    for address in ("127.0.0.1", "::1"):
-        wait_for(f"the Ingress at {address}", lambda: fetch(address, ports["ingress"], Host=hosts[0]) == HELLO)
+    user.skiff("kubectl create ingress web", *(f"--rule={host}/*=web:80" for host in hosts))
+    for address in "127.0.0.1", "::1":
+        wait_for(f"the Ingress at {address}", lambda: fetch(port, address=address, Host=hosts[0]) == HELLO)
     for host in hosts:
-        output = laptop.shell("web", f"wget -qO- http://{host}:{ports['ingress']}/")
-        assert output == HELLO, f"{host}: {output}"
+        wait_for(host, lambda: shell(api, "web", f"wget -qO- http://{host}:{port}/") == HELLO)
     with socket.create_server(("127.0.0.1", 6379)):
-        for port in (6379, ports["services"]):
-            output = laptop.shell("web", f"wget -qO- http://shop.localhost:{port}/")
-            assert "refused" in output, f"a pod reached port {port} of the host: {output}"
-    with open("/etc/hosts", "a") as file:
-        file.write("192.0.2.9 printer.test\n")
-    for name, address in (("nas.test", LAN), ("wiki", LAN), ("printer.test", "192.0.2.9")):
-        output = laptop.shell("web", f"busybox timeout 20 wget -O- http://{name}:1/")
-        assert f"({address}:1)" in output, f"{name}: {output}"
-    with open("/etc/resolv.conf", "a") as file:
-        file.write("search corp.test vpn.test\n")
-    wait_for("the new search domain", lambda: "vpn.test" in laptop.on_node("node-3", "cat /etc/resolv.conf"))
-    tls = ssl.create_default_context(cafile=laptop.cluster / "node-1/pki/ca.crt")
-    for address, name in ((LAN, LAN), ("::1", "::1"), ("127.0.0.1", "host.skiff.internal")):
-        tls.wrap_socket(socket.create_connection((address, 6443)), server_hostname=name).close()
+        for other in 6379, services_port:
+            assert "refused" in shell(api, "web", f"wget -qO- http://shop.localhost:{other}/")
 
 
-def the_host_reaches_services():
-    def service(host="web.default.svc.localhost", **headers):
-        return fetch("127.0.0.1", ports["services"], Host=host, **headers)
+def test_pods_know_the_hosts_names(user, api):
+    def resolves(name, address):
+        return f"({address}:1)" in shell(api, "web", f"busybox timeout 20 wget -O- http://{name}:1/")
 
-    wait_for("the Service", lambda: service() == HELLO)
-    assert service("80.web.default.svc.localhost:1", Origin="http://localhost:3000") == HELLO, "the port is not found"
-    assert service("81.web.default.svc.localhost") == service("no.default.svc.localhost") == 404, "wrong status"
-    assert service("rebound.example") == 400, "a foreign host name was accepted"
-    assert service(Origin="https://evil.example") == service(Sec_Fetch_Site="cross-site") == 403, "a web page got in"
-    url = f"http://web.default.svc.localhost:{ports['services']}/"
-    for user, wanted in ((UID, HELLO), (UID + 1, "only the cluster's owner")):
-        output = subprocess.run(["curl", "-s", url], capture_output=True, text=True, user=user).stdout
-        assert wanted in output
-    output = laptop.up("connect", "--", "sh", "-c", "curl -s http://web http://web.default.svc.cluster.local; ls src")
-    assert output.splitlines() == [HELLO, HELLO, "main.c"], output
+    assert resolves("nas.test", LAN) and resolves("wiki", LAN)
+    sh("echo 192.0.2.9 printer.test >> /etc/hosts")
+    assert resolves("printer.test", "192.0.2.9")
+    sh("echo search corp.test vpn.test >> /etc/resolv.conf")
+    wait_for("the new search domain", lambda: "vpn.test" in on_node(user, "node-3", "cat /etc/resolv.conf"))
 
 
-def pulls_use_the_hosts_logins():
-    laptop.registry = harness.Registry(laptop.home, closed=True)
-    for tag in ("docker", "podman", "helper"):
-        laptop.registry.push("private", tag, ["sleep", tag])
-    image = "localhost:5000/private:"
-    laptop.refused("access denied", "image", "pull", image + "docker")
-    encoded = base64.b64encode(f"ali:{PASSWORD}".encode()).decode()
-    for tag, file in (("docker", ".docker/config.json"), ("podman", "run/containers/auth.json")):
-        laptop.write(file, json.dumps({"auths": {"localhost:5000": {"auth": encoded}}}))
-        laptop.up("image", "pull", image + tag)
-        (laptop.home / file).unlink()
-        laptop.refused("access denied", "image", "pull", image + "helper")
+@pytest.mark.parametrize("address, name", [(LAN, LAN), ("::1", "::1"), ("127.0.0.1", "host.skiff.internal")])
+def test_the_certificate_names_the_host(user, up, address, name):
+    tls = ssl.create_default_context(cafile=user.clusters / "default/node-1/pki/ca.crt")
+    tls.wrap_socket(socket.create_connection((address, 6443)), server_hostname=name).close()
+
+
+def test_the_host_reaches_services(user, api, services_port):
+    get = functools.partial(fetch, services_port, Host="web.default.svc.localhost")
+    wait_for("the Service", lambda: get() == HELLO)
+    assert get(Host="80.web.default.svc.localhost:1", Origin="http://localhost:3000") == HELLO
+    assert get(Host="81.web.default.svc.localhost") == get(Host="no.default.svc.localhost") == 404
+    assert get(Host="rebound.example") == 400
+    assert get(Origin="https://evil.example") == get(Sec_Fetch_Site="cross-site") == 403
+    for uid, wanted in (UID, HELLO), (UID + 1, "only the cluster's owner"):
+        assert wanted in sh(f"curl -s http://web.default.svc.localhost:{services_port}/", user=uid)
+    done = user.skiff("connect -- sh -c 'curl -s http://web http://web.default.svc.cluster.local; ls src'")
+    assert done.stdout.splitlines() == [HELLO, HELLO, "main.c"]
+
+
+def install_credential_helper(user):
     login = json.dumps({"Username": "ali", "Secret": PASSWORD})
     script = f"#!/bin/sh\n[ $1 = get ] && [ $(cat) = localhost:5000 ] && echo '{login}'\n"
-    laptop.write("bin/docker-credential-vault", script, 0o755)
-    laptop.write(".docker/config.json", json.dumps({"auths": {"localhost:5000": {}}, "credsStore": "vault"}))
-    laptop.start_pods(busybox_pod("private", container={"image": image + "helper"}, hostNetwork=True))
-    output = laptop.shell("private", f"wget -qO- http://host.localhost:5005/logins?image={image}helper")
-    assert "403" in output, f"a pod asked for the logins: {output}"
-    laptop.kubectl("delete", "pod/private")
-    found = subprocess.run(["grep", "-rlF", "-e", PASSWORD, "-e", encoded, laptop.cluster], capture_output=True)
-    assert not found.stdout, f"the password was copied to {found.stdout}"
+    user.write("bin/docker-credential-vault", script, 0o755)
+    user.write(".docker/config.json", json.dumps({"auths": {"localhost:5000": {}}, "credsStore": "vault"}))
 
 
-def any_user_writes_to_the_source_folder():
+def test_pulls_use_the_hosts_logins(user, api, registry):
+    assert "access denied" in user.refused(f"image pull {PRIVATE}docker")
+    encoded = base64.b64encode(f"ali:{PASSWORD}".encode()).decode()
+    for tag, file in (("docker", ".docker/config.json"), ("podman", "run/containers/auth.json")):
+        path = user.write(file, json.dumps({"auths": {"localhost:5000": {"auth": encoded}}}))
+        user.skiff(f"image pull {PRIVATE}{tag}")
+        path.unlink()
+        assert "access denied" in user.refused(f"image pull {PRIVATE}helper")
+    install_credential_helper(user)
+    start_pods(api, busybox_pod("private", container={"image": PRIVATE + "helper"}, hostNetwork=True))
+    assert "403" in shell(api, "private", f"wget -qO- http://host.localhost:5005/logins?image={PRIVATE}helper")
+    api.delete("pod", "private")
+    assert not run("grep", "-rlF", "-e", PASSWORD, "-e", encoded, user.clusters, ok=False).stdout
+
+
+def test_any_user_writes_to_the_source_folder(user, api):
     source = {"hostPath": {"path": "/src"}}
-    laptop.start_pods(
+    start_pods(api,
         pod_with_volume("user", "node-2", source, securityContext={"runAsUser": 1000, "runAsGroup": 1000}),
         pod_with_volume("admin", "node-3", source),
     )
@@ -322,141 +262,118 @@ def any_user_writes_to_the_source_folder():
         busybox ln -s ../main.c link; busybox mkfifo pipe; busybox touch -d 2001-01-01 old; echo long > cut; echo s > cut
         for i in $(seq 300); do echo > file-with-a-rather-long-name-$i; done; ls | wc -l; busybox rm file-*
         busybox cmp hard /bin/busybox; cat link cut; busybox stat -c %u ."""
-    output = laptop.shell("user", script)
-    assert output.splitlines() == ["306", "int main;", "int x;", "s", "1000"], output
-    assert laptop.shell("admin", "busybox chown -R 999:999 /v && cat /v/out/cut") == "s", "chown failed"
-    laptop.write("src/main.c", "edited\n")
-    assert laptop.shell("user", "cat /v/main.c") == "edited", "the pod sees an old version"
-    files = {path.name: path.lstat() for path in (laptop.home / "src").rglob("*")}
-    assert {(s.st_uid, s.st_gid) for s in files.values()} == {(UID, UID)}, "files have other owners"
-    assert files["busybox"].st_mode & 0o7777 == 0o755 and files["old"].st_mtime < 1e9, "wrong attributes"
-    laptop.run("rm", "-r", "src/out")
-    laptop.shell("user", "(while :; do busybox dd if=/dev/zero of=/v/busy bs=4k count=99; done) > /dev/null 2>&1 &")
-    wait_for("the writer", (laptop.home / "src/busy").exists)
+    assert shell(api, "user", script).splitlines() == ["306", "int main;", "int x;", "s", "1000"]
+    assert shell(api, "admin", "busybox chown -R 999:999 /v && cat /v/out/cut") == "s"
+    user.write("src/main.c", "edited\n")
+    assert shell(api, "user", "cat /v/main.c") == "edited"
+    files = {path.name: path.lstat() for path in (user.home / "src").rglob("*")}
+    assert {(s.st_uid, s.st_gid) for s in files.values()} == {(UID, UID)}
+    assert files["busybox"].st_mode & 0o7777 == 0o755 and files["old"].st_mtime < 1e9
+    user.run("rm", "-r", "src/out")
+    api.delete("pod", "user", "admin")
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_a_cluster_is_saved_while_a_pod_writes_to_the_source_folder(user, api):
+    start_pods(api, pod_with_volume("busy", "node-2", {"hostPath": {"path": "/src"}}, securityContext={"runAsUser": 1000}))
+    api.sh("busy", "(while :; do busybox dd if=/dev/zero of=/v/busy bs=4k count=99; done) > /dev/null 2>&1 &")
+    wait_for("the writer", (user.home / "src/busy").exists)
     for _ in range(3):  # a process that waits for the mount cannot be suspended
-        laptop.up("save", "default")
-    laptop.kubectl("delete", "pod/user", "pod/admin")
+        user.skiff("save default")
+    api.delete("pod", "busy")
 
 
-def nodes_have_sizes():
-    assert laptop.get("nodes", ".items[*].status.capacity.cpu") == "1 3 1", "wrong numbers of CPUs"
-    assert laptop.get("node/node-2", ".status.capacity.memory") == "1Gi", "wrong memory"
-    laptop.start_pods(busybox_pod("large", container={"resources": {"requests": {"cpu": "2"}}}))
-    assert laptop.get("pod/large", ".spec.nodeName") == "node-2", "the pod is on a node that is too small"
-    laptop.kubectl("delete", "pod/large")
+def test_nodes_have_sizes(user, api):
+    capacities = [node["status"]["capacity"] for node in api.list("node")]
+    assert [capacity["cpu"] for capacity in capacities] == ["1", "3", "1"] and capacities[1]["memory"] == "1Gi"
+    api.create(busybox_pod("large", container={"resources": {"requests": {"cpu": "2"}}}))
+    assert api.wait_ready("large")["spec"]["nodeName"] == "node-2"
+    api.delete("pod", "large")
     for size, cause in (("cpu=2", "is running"), ("gpu=1", "expected cpu"), ("node-9:cpu=1", "expected a node")):
-        laptop.refused(cause, "up", "--node-size", size)
+        assert cause in user.refused("up --node-size", size)
 
 
-def volumes_are_shared_between_nodes():
+@pytest.fixture(scope="module")
+def shared_volume(api):
     spec = {"storageClassName": "standard", "accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": 1}}}
-    laptop.create({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "shared"}, "spec": spec})
-    claim = {"persistentVolumeClaim": {"claimName": "shared"}}
-    laptop.start_pods(pod_with_volume("writer", "node-3", claim))
-    laptop.start_pods(pod_with_volume("reader", "node-1", claim))
-    assert laptop.shell("writer", "echo row > /v/table") == "", "failed to write"
-    assert laptop.shell("reader", "cat /v/table") == "row", "the nodes have different directories"
-    laptop.refused("holds the data of the claim", "up", "--nodes", "2", "--allow-host-ports", "6379")
-    assert "6379" not in (laptop.cluster / "cluster.yaml").read_text(), "a refused command changed a setting"
+    api.create(manifest("PersistentVolumeClaim", "shared", spec=spec))
+    for name, node in ("writer", "node-3"), ("reader", "node-1"):
+        start_pods(api, pod_with_volume(name, node, {"persistentVolumeClaim": {"claimName": "shared"}}))
+    api.sh("writer", "echo row > /v/table")
 
 
-def one_node_stops_and_starts():
-    assert laptop.on_node("node-3", "hostname; id -u; cat /proc/1/comm").split() == ["node-3", "0", "skiff-machine"], ""
-    assert laptop.run(laptop.skiff, "node", "shell", "node-2", "--", "false", ok=False).returncode == 1, "exit code"
-    laptop.refused("control plane", "node", "stop", "node-1")
-    laptop.refused("has no node", "node", "start", "node-4")
-    laptop.up("node", "stop", "node-2", "--force")
-    laptop.up("node", "stop", "node-3")
-    assert "local/busybox" in laptop.up("image", "ls"), "image commands need all nodes"
-    laptop.up("node", "start", "node-2")
-    laptop.refused("not running", "node", "shell", "node-3")
-    wait_for(
-        "the pod on node-2", lambda: fetch("127.0.0.1", ports["services"], Host="web.default.svc.localhost") == HELLO
-    )
-    laptop.up("up")
-    wait_for("the pod on node-3", lambda: laptop.shell("writer", "cat /v/table") == "row", 60)
-    laptop.kubectl("delete", "pod/writer", "pod/reader")
+def test_volumes_are_shared_between_nodes(user, api, shared_volume):
+    assert shell(api, "reader", "cat /v/table") == "row"
+    assert "holds the data of the claim" in user.refused("up --nodes 2 --allow-host-ports 6379")
+    assert "6379" not in (user.clusters / "default/cluster.yaml").read_text()
 
 
-def deleted_nodes_come_back():
-    laptop.kubectl("delete", "node", "node-1", "node-2")
-    wait_for("node-2 and its label", lambda: laptop.get("node/node-2", ".metadata.labels.zone") == "b", 60)
-    wait_for(
-        "node-1 and its ports", lambda: "forwarded-ports" in laptop.get("node/node-1", ".metadata.annotations"), 60
-    )
-    laptop.start_pods(
-        *(busybox_pod(f"on-{n}", nodeSelector={"kubernetes.io/hostname": n}) for n in ("node-1", "node-2"))
-    )
-    laptop.kubectl("delete", "pod/web", "--ignore-not-found")
-    laptop.start_pods(busybox_pod("web", "httpd -f -p 8080 -h /www", nodeName="node-2"))
-    laptop.kubectl("label", "pod/web", "app=web")
-    wait_for(
-        "the pod network", lambda: laptop.shell("on-node-1", "busybox timeout 2 wget -qO- http://web") == HELLO, 60
-    )
+def test_a_node_has_a_shell(user, up):
+    assert on_node(user, "node-3", "hostname; id -u; cat /proc/1/comm").split() == ["node-3", "0", "skiff-machine"]
+    assert user.skiff("node shell node-2 -- false", ok=False).returncode == 1
 
 
-def the_home_directory_can_be_withheld():
-    laptop.up("down", "default")
-    laptop.write("deploy/team.yaml", "{apiVersion: v1, kind: Namespace, metadata: {name: team}}")
-    key = laptop.home / ".ssh/key"
-    laptop.up("up", "--share-home", "ro")
-    output = laptop.on_node("node-1", f"cat {key}; touch {key}; touch /host{key}")
-    assert "canary" in output and "Read-only" in output and "No such file" in output, output
-    laptop.up("stop")
-    laptop.up("up", "--share-home", "none", "--mounts", "src", "--manifests", "deploy", "--logins=false")
-    paths = " ".join(f"{root}{key}" for root in ("", "/host", "/.host", "/proc/1/root", f"{laptop.home}/src/../../.."))
-    output = laptop.on_node("node-1", f"cat {paths}; ls {laptop.home}/src")
-    assert "canary" not in output and "main.c" in output, output
-    wait_for("the manifest", lambda: "team" in laptop.kubectl("get", "namespaces"))
-    laptop.import_image("local/busybox:1", "1")
-    laptop.start_pods(busybox_pod("inside"))
-    if laptop.registry:
-        laptop.refused("access denied", "image", "pull", "localhost:5000/private:helper")
+def test_one_node_stops_and_starts(user, api, shared_volume, services_port):
+    assert "control plane" in user.refused("node stop node-1")
+    assert "has no node" in user.refused("node start node-4")
+    user.skiff("node stop node-2 --force")
+    user.skiff("node stop node-3")
+    assert "local/busybox" in user.skiff("image ls").stdout
+    user.skiff("node start node-2")
+    assert "not running" in user.refused("node shell node-3")
+    wait_for("the pod on node-2", lambda: fetch(services_port, Host="web.default.svc.localhost") == HELLO)
+    user.skiff("up")
+    wait_for("the pod on node-3", lambda: shell(api, "writer", "cat /v/table") == "row")
 
 
-def a_cluster_of_root_limits_nodes_and_writes_as_the_user():
-    def sudo(*args):
-        env = {"PATH": os.environ["PATH"], "SUDO_UID": str(UID), "SKIFF_CLUSTERS": str(laptop.data / "root")}
-        done = subprocess.run([laptop.skiff, *args], capture_output=True, text=True, env=env, cwd=laptop.home)
-        assert done.returncode == 0, f"sudo skiff {' '.join(args)}: {done.stdout}{done.stderr}"
-        return done.stdout
+@pytest.mark.full
+@pytest.mark.isolated
+def test_deleted_nodes_come_back(api):
+    api.delete("node", "node-1", "node-2")
+    api.wait("node", "node-2", lambda node: node["metadata"]["labels"]["zone"] == "b")
+    api.wait("node", "node-1", lambda node: "forwarded-ports" in str(node["metadata"]["annotations"]))
+    start_pods(api, *(busybox_pod(f"on-{n}", nodeSelector={"kubernetes.io/hostname": n}) for n in ("node-1", "node-2")))
+    api.expect((200, 404), "DELETE", api.path("pod", "web"))
+    api.wait_gone("pod", "web")
+    start_pods(api, WEB)
+    wait_for("the pod network", lambda: shell(api, "on-node-1", "busybox timeout 2 wget -qO- http://web") == HELLO)
 
-    laptop.up("down", "default")
-    name = f"sized-{os.getpid()}"
-    sudo("up", name, "--node-size", "cpu=2,memory=2Gi", "--mounts", "src:/src:squash")
-    try:
-        sudo("node", "shell", "node-1", "--cluster", name, "--", "touch", "/src/by-root")
-        assert (laptop.home / "src/by-root").stat().st_uid == UID, "the file does not belong to the user"
+
+class TestOtherClusters:
+    def test_the_home_directory_can_be_withheld(self, user, registry):
+        install_credential_helper(user)
+        user.write("deploy/team.yaml", "{apiVersion: v1, kind: Namespace, metadata: {name: team}}")
+        key = user.write(".ssh/key", "canary\n", 0o600)
+        user.skiff("up --share-home ro")
+        output = on_node(user, "node-1", f"cat {key}; touch {key}; touch /host{key}")
+        assert "canary" in output and "Read-only" in output and "No such file" in output
+        user.skiff("stop")
+        user.skiff("up --share-home none --mounts src --manifests deploy --logins=false")
+        roots = "", "/host", "/.host", "/proc/1/root", f"{user.home}/src" + "/.." * len(user.home.parts)
+        output = on_node(user, "node-1", f"cat {' '.join(f'{root}{key}' for root in roots)}; ls {user.home}/src")
+        assert "canary" not in output and "main.c" in output
+        user.api().wait("namespace", "team")
+        user.load()
+        start_pods(user.api(), busybox_pod("inside"))
+        assert "access denied" in user.refused(f"image pull {PRIVATE}helper")
+        user.skiff("down default")
+
+    def test_a_cluster_of_root_limits_nodes_and_writes_as_the_user(self, user, request):
+        def sudo(line, *args):
+            env = {"PATH": os.environ["PATH"], "SUDO_UID": str(UID), "SKIFF_CLUSTERS": str(user.data / "root")}
+            return user.skiff(line, *args, env=env, user=0, group=0).stdout
+
+        sudo("up sized --node-size cpu=2,memory=2Gi --mounts src:/src:squash")
+        request.addfinalizer(lambda: sudo("down sized"))
+        node_shell = functools.partial(sudo, "node shell node-1 --cluster sized -- sh -c")
+        node_shell("touch /src/by-root")
+        assert (user.home / "src/by-root").stat().st_uid == UID
         # The test's /sys has no cgroups, so the supervisor has mounted them in the cluster's directory.
-        shell = ["node", "shell", "node-1", "--cluster", name, "--", "sh", "-c"]
-        groups = set(re.findall(r":(/.*?/node-1)", sudo(*shell, "cat /proc/1/cgroup")))
         files = [
-            f"{laptop.data}/root/{name}/cgroup{hierarchy}{group}/memory.{file}"
-            for group in groups
+            f"{user.data}/root/sized/cgroup{hierarchy}{group}/memory.{file}"
+            for group in set(re.findall(r":(/.*?/node-1)", node_shell("cat /proc/1/cgroup")))
             for hierarchy in ("", "/*")
             for file in ("max", "limit_in_bytes")
         ]
-        limit = sudo(*shell, f"cat {' '.join(files)} || true")
-        assert set(limit.split()) == {str(2 << 30)}, f"the node's memory limit is {limit!r}"
-    finally:
-        sudo("down", name)
-
-
-STEPS = [
-    replaced_images_are_collected,
-    the_registry_is_pruned,
-    failed_commands_change_nothing,
-    pods_know_the_hosts_names,
-    the_host_reaches_services,
-    pulls_use_the_hosts_logins,
-    any_user_writes_to_the_source_folder,
-    nodes_have_sizes,
-    volumes_are_shared_between_nodes,
-    one_node_stops_and_starts,
-    deleted_nodes_come_back,
-    the_home_directory_can_be_withheld,
-    a_cluster_of_root_limits_nodes_and_writes_as_the_user,
-]
-sys.exit(
-    harness.run_steps("laptop", [start] + [s for s in STEPS if s.__name__ in sys.argv or not sys.argv[1:]], laptop)
-)
+        assert set(node_shell(f"cat {' '.join(files)} || true").split()) == {str(2 << 30)}

@@ -3,71 +3,52 @@ run in parallel or get a hostile file."""
 import base64
 import ctypes
 import io
-import itertools
 import json
 import os
 import shutil
 import stat
-import subprocess
 import tarfile
 
-import harness
-from harness import busybox_pod, check, wait_for
-from local_clusters import LocalCluster, RootlessUser
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
+import images
+from common import on_terminal, run, wait_for
+from images import directory, hard_link, link
+from local_clusters import LocalUser
+from manifests import BUSYBOX, busybox_pod, manifest, service
+from pods import claim, claimed, host_path, start_pods, wait_exec
 
-user = RootlessUser(23003, 5_000_000)
-outside = user.home / "outside"
-versions = itertools.count(1)
-
-
-def refused(cause, *args):
-    done = user.run(user.skiff, *args, ok=False)
-    assert done.returncode == 1 and cause in done.stderr, f"skiff {args}: {done.stdout}{done.stderr}"
+pytestmark = pytest.mark.long
 
 
-def leftovers():
+def leftovers(user):
     return [path.name for path in user.clusters.glob(".*")]
 
 
-def claim(name):
-    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec}
-
-
 def pod_with(volume, name, script="sleep 1000", node="node-1"):
-    pod = busybox_pod(
-        name,
-        script,
-        {"volumeMounts": [{"name": "data", "mountPath": "/data"}]},
-        volumes=[{"name": "data", **volume}],
-        nodeSelector={"kubernetes.io/hostname": node},
-    )
-    pod["metadata"]["labels"] = {"app": name}
-    return pod
+    container = {"volumeMounts": [{"name": "data", "mountPath": "/data"}]}
+    spec = {"volumes": [{"name": "data", **volume}], "nodeSelector": {"kubernetes.io/hostname": node}}
+    return busybox_pod(name, script, container, {"labels": {"app": name}}, **spec)
 
 
-def volume_of(cluster):
+def volume_of(user, cluster):
     (volume,) = user.clusters.glob(f"{cluster}/node-1/storage/pvc-*")
     return volume
 
 
-def write_version():
+def write_version(api):
     """Changes the API and a volume alike."""
-    version = str(next(versions))
-    user.on("one", "annotate", "--overwrite", "pod/holder", f"version={version}")
-    user.on("one", "exec", "holder", "--", "sh", "-c", f"echo {version} > /data/version")
+    version = os.urandom(4).hex()
+    api.patch("pod", "holder", {"metadata": {"annotations": {"version": version}}})
+    api.sh("holder", f"echo {version} > /data/version")
     return version
 
 
-def version_of(cluster):
-    wait_for("the pod", lambda: user.on(cluster, "exec", "holder", "--", "true", ok=False).returncode == 0, 60)
-    in_api = user.on(cluster, "get", "pod/holder", "-o", "jsonpath={.metadata.annotations.version}").stdout
-    in_volume = user.on(cluster, "exec", "holder", "--", "cat", "/data/version").stdout.strip()
-    assert in_api == in_volume, f"{cluster} has version {in_api} in its API, and {in_volume} in its volume"
-    return in_api
+def version_of(api):
+    wait_exec(api, "holder")
+    version = api.get("pod", "holder")["metadata"]["annotations"]["version"]
+    assert api.sh("holder", "cat /data/version").strip() == version
+    return version
 
 
 def describe(root):
@@ -81,52 +62,7 @@ def describe(root):
     return out
 
 
-def a_cluster_is_prepared():
-    outside.mkdir()
-    (outside / "canary").write_text("host-canary")
-    lower = harness.layer_of(**{"shown/removed": b"", "shown/replaced/old": b""})
-    upper = harness.layer_of(
-        **{"shown/.wh.removed": b"", "shown/replaced/.wh..wh..opq": b"", "shown/replaced/new": b""}
-    )
-    harness.docker_archive(
-        user.home / "busybox.tar", "local/busybox:1", ["sh"], layers=[harness.busybox_rootfs(), lower, upper]
-    )
-    subprocess.run(["chown", "-R", f"{user.uid}:{user.uid}", outside], check=True)
-    user.up("up", "one", "--nodes", "2", "--images", "./busybox.tar", "--mounts", f"{outside}:/srv/outside")
-    user.apply("one", claim("data"), pod_with({"persistentVolumeClaim": {"claimName": "data"}}, "holder"))
-    user.on("one", "wait", "--for=condition=Ready", "pod/holder", "--timeout=60s")
-    refused("has no saved state", "reset", "one")
-
-
-def all_nodes_are_saved_at_one_moment():
-    """One pod records each request before it sends it, and a pod on the other node when it arrives."""
-    sender = "while :; do echo >> /data/log; until wget -qO /dev/null receiver; do sleep 1; done; done"
-    user.apply(
-        "one",
-        pod_with({"emptyDir": {}}, "sender", sender),
-        pod_with({"emptyDir": {}}, "receiver", "httpd -f -v -h /www 2>> /data/log", "node-2"),
-        "{apiVersion: v1, kind: Service, metadata: {name: receiver}, spec: {selector: {app: receiver}, ports: [port: 80]}}",
-    )
-
-    def lines(node, save=""):
-        logs = (user.clusters / "one" / save / node).glob("kubelet/pods/*/volumes/*empty-dir/data/log")
-        return sum(log.read_text().count("\n") for log in logs)
-
-    received = 0
-    for _ in range(4):
-        wait_for("more requests", lambda: lines("node-2") > received + 5, 60)
-        user.up("save", "one")
-        sent, received = lines("node-1", "saved"), lines("node-2", "saved")
-        assert sent - received in (0, 1), f"{sent} requests were sent, and {received} received"
-    user.on("one", "delete", "pod/sender", "pod/receiver", "service/receiver")
-    user.up("pause", "one")
-    user.up("save", "one")
-    assert " paused " in user.up("ls"), "the save has resumed the cluster"
-    user.up("resume", "one")
-
-
-def files_keep_their_metadata():
-    odd = volume_of("one") / "odd"
+def create_odd_files(odd, owner, outside):
     (odd / "closed").mkdir(parents=True)
     for name in ("closed/file", "setuid", os.fsdecode(b"not\xff utf-8\n"), "n" * 255):
         (odd / name).write_bytes(os.urandom(100))
@@ -138,95 +74,165 @@ def files_keep_their_metadata():
     os.symlink(outside, odd / "link")
     os.mkfifo(odd / "fifo")
     for path in (odd, *odd.iterdir(), odd / "closed/file"):
-        os.chown(path, user.first_subordinate + 70, user.first_subordinate + 70, follow_symlinks=False)
+        os.chown(path, owner, owner, follow_symlinks=False)
     os.setxattr(odd / "setuid", "user.note", b"\0binary")
     (odd / "setuid").chmod(0o4755)
     (odd / "closed").chmod(0)
-    write_version()
-    user.up("save", "one")
-    user.up("export", "one", "one.skiff")
-    assert "--mounts" not in user.up("clone", "one", "two"), "a clone has no mounts"
-    user.up("clone", "one.skiff", "three")
-    for copy in ("two", "three"):
-        assert describe(volume_of(copy)) == describe(volume_of("one"))
-    user.on("two", "exec", "holder", "--", "sh", "-c", "echo other > /data/version")
-    assert version_of("one") == version_of("three"), "a copy writes to the volume of another cluster"
-    assert (volume_of("one/saved") / "version").read_text() != "other\n", "a copy writes to the save"
-    user.up("down", "two", "three")
 
 
-def root_starts_the_file_of_a_user():
+@pytest.fixture(scope="module")
+def user():
+    """Has the saved cluster "one", and no other between tests. Its pod "holder" has a volume."""
+    user = LocalUser(23003, 5_000_000)
+    outside = user.write("outside/canary", "host-canary").parent
+    lower = images.layer(*map(images.entry, ["shown/removed", "shown/replaced/old"]))
+    upper = images.layer(*map(images.entry, ["shown/.wh.removed", "shown/replaced/.wh..wh..opq", "shown/replaced/new"]))
+    images.docker_archive(user.home / "busybox.tar", BUSYBOX, ["sh"], layers=[images.busybox_rootfs(), lower, upper])
+    user.skiff(f"up one --nodes 2 --images ./busybox.tar --mounts {outside}:/srv/outside")
+    api = user.api("one")
+    api.create(claim("data"))
+    start_pods(api, pod_with(claimed("data"), "holder"))
+    create_odd_files(volume_of(user, "one") / "odd", user.subuid + 70, outside)
+    write_version(api)
+    assert "has no saved state" in user.refused("reset one")
+    user.skiff("save one")
+    return user
+
+
+@pytest.fixture
+def api(user):
+    api = user.api("one")
+    version_of(api)
+    api.wait_ready("holder")
+    return api
+
+
+@pytest.fixture(scope="module")
+def exported(user):
+    user.skiff("export one exported.skiff")
+    return user.home / "exported.skiff"
+
+
+@pytest.mark.full
+def test_all_nodes_are_saved_at_one_moment(user, api):
+    """One pod records each request before it sends it, and a pod on the other node when it arrives."""
+    sender = "while :; do echo >> /data/log; until wget -qO /dev/null receiver; do sleep 1; done; done"
+    api.create(
+        pod_with({"emptyDir": {}}, "sender", sender),
+        pod_with({"emptyDir": {}}, "receiver", "httpd -f -v -h /www 2>> /data/log", "node-2"),
+        service("receiver", "receiver", [{"port": 80, "targetPort": 80}]),
+    )
+
+    def lines(node, save=""):
+        logs = (user.clusters / "one" / save / node).glob("kubelet/pods/*/volumes/*empty-dir/data/log")
+        return sum(log.read_text().count("\n") for log in logs)
+
+    received = 0
+    for _ in range(4):
+        wait_for("more requests", lambda: lines("node-2") > received + 5)
+        user.skiff("save one")
+        sent, received = lines("node-1", "saved"), lines("node-2", "saved")
+        assert sent - received in (0, 1)
+    api.delete("pod", "sender", "receiver")
+    api.delete("service", "receiver")
+    user.skiff("save one")
+
+
+def test_a_save_does_not_resume_the_cluster(user, api):
+    user.skiff("pause one")
+    user.skiff("save one")
+    assert " paused " in user.skiff("ls").stdout
+    user.skiff("resume one")
+    version_of(api)
+
+
+def test_copies_have_their_own_files_with_the_same_metadata(user, api):
+    version = write_version(api)
+    user.skiff("save one")
+    user.skiff("export one one.skiff")
+    assert "--mounts" not in user.skiff("clone one two").stdout
+    user.skiff("clone one.skiff three")
+    for copy in "two", "three":
+        assert describe(volume_of(user, copy)) == describe(volume_of(user, "one"))
+    user.api("two").sh("holder", "echo other > /data/version")
+    assert version_of(api) == version_of(user.api("three")) == version
+    assert (volume_of(user, "one/saved") / "version").read_text() == version + "\n"
+    user.skiff("down two three")
+
+
+@pytest.mark.full
+def test_root_starts_the_file_of_a_user(exported):
     """Overlayfs reads other attributes for root, and owners are not mapped."""
-    root = LocalCluster()
-    try:
-        root.up("clone", user.home / "one.skiff", "two")
-        paths = root.kubectl("exec", "holder", "--", "busybox", "find", "/shown").split()
-        assert paths == ["/shown", "/shown/replaced", "/shown/replaced/new"], f"the image has {paths}"
-        owner = root.kubectl("exec", "holder", "--", "busybox", "stat", "-c%u", "/data/odd").strip()
-        assert owner == "71", f"the owner is {owner}"
-    finally:
-        root.remove()
+    root = LocalUser()
+    root.skiff(f"clone {exported} two")
+    api = root.api("two")
+    assert api.sh("holder", "busybox find /shown").split() == ["/shown", "/shown/replaced", "/shown/replaced/new"]
+    assert api.sh("holder", "busybox stat -c%u /data/odd") == "71\n"
+    root.skiff("down two")
 
 
-def credentials_open_only_their_own_cluster():
-    secret = {
-        "apiVersion": "v1",
-        "kind": "Secret",
-        "type": "kubernetes.io/service-account-token",
-        "metadata": {"name": "token", "annotations": {"kubernetes.io/service-account.name": "default"}},
-    }
-    user.apply("one", secret)
-    user.on("one", "create", "secret", "generic", "deleted", "--from-literal=word=deleted-canary")
-    user.on("one", "delete", "secret", "deleted")
+def legacy_token(api):
+    return api.wait("secret", "token", lambda secret: secret["data"]["token"])["data"]["token"].encode()
 
-    def legacy_token(cluster):
-        read = ["get", "secret/token", "-o", "jsonpath={.data.token}"]
-        return wait_for("a token", lambda: user.on(cluster, *read).stdout)
 
-    def credentials(cluster):
-        pki = user.clusters / cluster / "node-1/pki"
-        in_pod = user.on(cluster, "exec", "holder", "--", "cat", "/var/run/secrets/kubernetes.io/serviceaccount/token")
-        return [
-            ["--client-certificate", pki / "admin.crt", "--client-key", pki / "admin.key"],
-            ["--token", base64.b64decode(legacy_token(cluster)).decode()],
-            ["--token", in_pod.stdout],
-        ]
+def credentials(user, cluster):
+    api, pki = user.api(cluster), user.clusters / cluster / "node-1/pki"
+    return [
+        {"certificate": pki / "admin.crt", "key": pki / "admin.key"},
+        {"token": base64.b64decode(legacy_token(api)).decode()},
+        {"token": api.sh("holder", "cat /var/run/secrets/kubernetes.io/serviceaccount/token")},
+    ]
 
-    def accepts(cluster, flags):
-        server = next(c["server"] for c in json.loads(user.up("ls", "-o", "json")) if c["name"] == cluster)
-        bare = ["--kubeconfig=/dev/null", "--server", server, "--insecure-skip-tls-verify"]
-        return user.run(user.kubectl_file, *bare, *flags, "auth", "whoami", ok=False).returncode == 0
 
-    original = credentials("one")
-    user.up("save", "one")
-    user.up("clone", "one", "two")
-    for own, other, all_flags in (("one", "two", original), ("two", "one", credentials("two"))):
-        for flags in all_flags:
-            assert accepts(own, flags) and not accepts(other, flags), f"{flags[0]} of {own}"
-    user.up("down", "two")
-    user.up("export", "one", "one.skiff")
+def accepts(api, credential):
+    review = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
+    return api.as_user(**credential).attempt("POST", api.path("selfsubjectreview"), review).status == 201
+
+
+@pytest.fixture
+def saved_credentials(user, api):
+    account = {"annotations": {"kubernetes.io/service-account.name": "default"}}
+    api.apply(manifest("Secret", "token", metadata=account, type="kubernetes.io/service-account-token"))
+    api.create(manifest("Secret", "deleted", stringData={"word": "deleted-canary"}))
+    api.delete("secret", "deleted")
+    found = credentials(user, "one")
+    user.skiff("save one")
+    return found
+
+
+def test_credentials_open_only_their_own_cluster(user, api, saved_credentials):
+    user.skiff("clone one two")
+    copy = user.api("two")
+    for credential in saved_credentials:
+        assert accepts(api, credential) and not accepts(copy, credential)
+    for credential in credentials(user, "two"):
+        assert accepts(copy, credential) and not accepts(api, credential)
+    user.skiff("down two")
+
+
+def test_an_export_holds_no_credential(user, api, saved_credentials):
+    user.skiff("export one one.skiff")
     content = b"".join(data for _, data in entries_of(user.home / "one.skiff"))
     secrets = [path.read_bytes() for path in user.clusters.glob("one/node-*/pki/*.key*")]
-    secrets += [legacy_token("one").encode(), base64.b64encode(b"deleted-canary"), b"host-canary", b"token-secret"]
-    assert b"holder" in content and not [s for s in secrets if s in content], "the file holds a credential"
-    for path in (user.home / "one.skiff", user.clusters / "one/saved"):
-        assert path.stat().st_mode & 0o077 == 0, f"others can read {path}"
+    secrets += [legacy_token(api), base64.b64encode(b"deleted-canary"), b"host-canary", b"token-secret"]
+    assert [text for text in (b"holder", *secrets) if text in content] == [b"holder"]
+    for path in user.home / "one.skiff", user.clusters / "one/saved":
+        assert path.stat().st_mode & 0o077 == 0
 
-    def revision():
-        return json.loads(user.on("one", "get", "--raw", "/skiff/v1/store").stdout)["revision"]
 
+def test_a_reset_keeps_the_credentials_and_uses_no_revision_twice(user, api, saved_credentials):
     for _ in range(2):
-        user.on("one", "annotate", "--overwrite", "namespace/default", f"n={next(versions)}")
-    before = revision()
-    user.up("reset", "one")
-    assert accepts("one", original[0]) and accepts("one", original[1]), "a reset has changed the credentials"
-    old = user.on("one", "get", "--raw", f"/api/v1/pods?resourceVersion={before}&resourceVersionMatch=Exact", ok=False)
-    assert revision() > before and "too old" in old.stderr, f"a revision is used twice: {old.stderr}"
+        write_version(api)
+    before = api.expect(200, "GET", "/skiff/v1/store")["revision"]
+    user.skiff("reset one")
+    assert accepts(api, saved_credentials[0]) and accepts(api, saved_credentials[1])
+    old = api.expect(410, "GET", f"/api/v1/pods?resourceVersion={before}&resourceVersionMatch=Exact")
+    assert "too old" in old["message"] and api.expect(200, "GET", "/skiff/v1/store")["revision"] > before
 
 
-def kill_when_staged(pattern, *args):
-    process = user.spawn(*args)
-    before = leftovers()
+def kill_when_staged(user, pattern, line):
+    before = leftovers(user)
+    process = user.spawn(line)
 
     def reached():
         try:
@@ -239,197 +245,188 @@ def kill_when_staged(pattern, *args):
     process.communicate()
 
 
-def killed_commands_lose_nothing():
-    ballast = volume_of("one") / "ballast"
-    ballast.write_bytes(b"x" * (30 << 20))
-    os.chown(ballast, user.uid, user.uid)
-    saved = write_version()
-    user.up("save", "one")
-    for pattern in ("database", "saved/node-1/storage/*/ballast", "saved/save.json"):
-        current = write_version()
-        kill_when_staged(pattern, "save", "one")
-        assert version_of("one") == current, "the cluster has changed"  # and it is not left suspended
-        user.up("reset", "one")
-        assert version_of("one") in (saved, current), "the save is neither the old nor the new one"
-        saved = version_of("one")
-    for pattern in ("cluster/node-1/storage/*/ballast", "cluster/node-1/state.db"):
-        current = write_version()
-        kill_when_staged(pattern, "reset", "one")
-        user.up("start", "one")
-        assert version_of("one") in (saved, current), "the cluster is neither the old nor the saved one"
-        kill_when_staged(pattern, "clone", "one", "two")
-        user.up("down", "two", ok=False)
-    user.up("reset", "one")
-    assert version_of("one") == saved and not leftovers(), f"left: {leftovers()}"
-    (volume_of("one") / "ballast").unlink()
+@pytest.mark.full
+def test_killed_commands_lose_nothing(user, api):
+    ballast = user.write(volume_of(user, "one") / "ballast", "x" * (30 << 20))
+    saved = write_version(api)
+    user.skiff("save one")
+    for pattern in "database", "saved/node-1/storage/*/ballast", "saved/save.json":
+        current = write_version(api)
+        kill_when_staged(user, pattern, "save one")
+        assert version_of(api) == current  # and it is not left suspended
+        user.skiff("reset one")
+        assert version_of(api) in (saved, current)
+        saved = version_of(api)
+    for pattern in "cluster/node-1/storage/*/ballast", "cluster/node-1/state.db":
+        current = write_version(api)
+        kill_when_staged(user, pattern, "reset one")
+        user.skiff("start one")
+        assert version_of(api) in (saved, current)
+        kill_when_staged(user, pattern, "clone one two")
+        user.skiff("down two", ok=False)
+    user.skiff("reset one")
+    assert version_of(api) == saved and not leftovers(user)
+    ballast.unlink()
+    user.skiff("save one")
 
 
-def parallel_commands_take_turns():
-    saved = version_of("one")
-    current = write_version()
-    results = user.at_once(
-        "save one", "reset one", "clone one two", "clone one two", "save one", "export one one.skiff"
-    )
-    assert sorted(code for code, _ in results) == [0, 0, 0, 0, 0, 1], str(results)
-    assert any("already exists" in output for _, output in results[2:4]), str(results)
-    assert {version_of("one"), version_of("two")} <= {saved, current} and not leftovers(), str(results)
-    user.up("down", "two")
+@pytest.mark.full
+def test_parallel_commands_take_turns(user, api):
+    user.skiff("save one")
+    versions = {version_of(api), write_version(api)}
+    lines = "save one", "reset one", "clone one two", "clone one two", "save one", "export one one.skiff"
+    results = user.at_once(*lines, ok=False)
+    assert sorted(done.returncode for done in results) == [0, 0, 0, 0, 0, 1], results
+    assert any("already exists" in done.stderr for done in results[2:4])
+    assert {version_of(api), version_of(user.api("two"))} <= versions and not leftovers(user)
+    user.skiff("down two")
+    api.wait_ready("holder")
+    user.skiff("save one")
 
 
-def reset_asks_and_says_what_it_discards():
-    user.on("one", "wait", "--for=condition=Ready", "pod/holder", "--timeout=60s")
-    user.up("save", "one")
-    current = write_version()
+def test_reset_and_down_ask_and_say_what_they_discard(user, api):
+    current = write_version(api)
     env = {**user.env, "SKIFF_CLUSTERS": str(user.clusters)}
-    code, output = harness.on_terminal([user.skiff, "reset", "one"], "n\n", env)
-    assert code == 1 and 'Delete all changes to the cluster "one"' in output, output
-    assert "saved state" in harness.on_terminal([user.skiff, "down", "one"], "n\n", env)[1], "down does not name the save"
-    refused("usage", "reset")
-    assert version_of("one") == current, "the cluster was reset"
+    code, output = on_terminal([user.binary, "reset", "one"], "n\n", env)
+    assert code == 1 and 'Delete all changes to the cluster "one"' in output
+    assert "saved state" in on_terminal([user.binary, "down", "one"], "n\n", env)[1]
+    assert "usage" in user.refused("reset")
+    assert version_of(api) == current
 
 
-def host_folders_are_neither_copied_nor_deleted():
-    editor = pod_with({"hostPath": {"path": "/srv/outside"}}, "editor")
+def test_host_folders_are_neither_copied_nor_deleted(user, api):
+    editor = pod_with(host_path("/srv/outside"), "editor")
     job = {"spec": {"template": {"spec": {**editor["spec"], "restartPolicy": "Never"}}}}
     nightly = {"schedule": "@daily", "suspend": True, "jobTemplate": job}
-    user.apply("one", {"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "later"}, "spec": nightly})
-    refused("/srv/outside (CronJob default/later)", "clone", "--current", "one", "two")
-    user.apply("one", editor)
-    user.on("one", "wait", "--for=condition=Ready", "pod/editor", "--timeout=60s")
-    refused("/srv/outside (pod default/editor)", "clone", "--current", "one", "two")
-    user.up("clone", "--current", "--allow-host-paths", "one", "two")
-    assert user.on("two", "exec", "editor", "--", "cat", "/data/canary").stdout == "host-canary", "it is not mounted"
-    assert not list((user.clusters / "two").rglob("canary")), "the folder was copied"
-    user.up("down", "two")
-    mounted = volume_of("one") / "mounted"
+    api.create(manifest("CronJob", "later", "batch/v1", spec=nightly))
+    assert "/srv/outside (CronJob default/later)" in user.refused("clone --current one two")
+    start_pods(api, editor)
+    assert "/srv/outside (pod default/editor)" in user.refused("clone --current one two")
+    user.skiff("clone --current --allow-host-paths one two")
+    assert user.api("two").sh("editor", "cat /data/canary") == "host-canary"
+    assert not list((user.clusters / "two").rglob("canary"))
+    user.skiff("down two")
+    mounted = volume_of(user, "one") / "mounted"
     mounted.mkdir()
-    subprocess.run(["mount", "--bind", outside, mounted], check=True)
-    try:
-        refused("is a mount point", "save", "one")
-        refused("is a mount point", "reset", "one")
-    finally:
-        subprocess.run(["umount", mounted], check=True)
-    assert "Discarded all changes" in user.up("reset", "one"), "reset does not say what it has done"
-    assert os.listdir(outside) == ["canary"], "the folder has changed"
+    run("mount", "--bind", user.home / "outside", mounted)
+    for line in "save one", "reset one":
+        assert "is a mount point" in user.refused(line)
+    run("umount", mounted)
+    assert "Discarded all changes" in user.skiff("reset one").stdout
+    assert os.listdir(user.home / "outside") == ["canary"]
 
 
-def lost_keys_get_the_same_context():
-    user.up("clone", "one", "two")
-    user.up("stop", "two")
+@pytest.mark.full
+def test_lost_keys_get_the_same_context(user, api):
+    for line in "save one", "clone one two", "stop two":
+        user.skiff(line)
     shutil.rmtree(user.clusters / "two/node-1")
-    assert "keys are damaged" in user.run(user.skiff, "reset", "two").stderr, "there is no warning"
-    assert version_of("two") == version_of("one"), "the data is not back"
-    user.up("down", "two")
-    assert "skiff-two" not in user.config.read_text(), "a context is left"
+    assert "keys are damaged" in user.skiff("reset two").stderr
+    assert version_of(user.api("two")) == version_of(api)
+    user.skiff("down two")
+    assert "skiff-two" not in user.config.read_text()
 
 
-def a_copy_pulls_from_its_own_registry():
-    address = json.loads(user.up("ls", "-o", "json"))[0]["registry"]
-    harness.Registry.at(int(address.split(":")[1])).push("pushed", "1", ["sleep", "1000"])
-    user.on("one", "run", "pushed", f"--image={address}/pushed:1", "--image-pull-policy=Always")
-    user.on("one", "wait", "--for=condition=Ready", "pod/pushed", "--timeout=60s")
-    remote = harness.Registry(user.home)
-    try:
-        remote.push("remote", "latest", ["sleep", "1000"])
-        user.apply("one", busybox_pod("remote", container={"image": "localhost:5000/remote"}, nodeName="node-2"))
-        user.on("one", "wait", "--for=condition=Ready", "pod/remote", "--timeout=60s")
-    finally:
-        remote.stop()  # the copies must do without it, although the pull policy is Always
-    user.up("export", "--current", "one", "one.skiff")
-    user.up("down", "one")
-    assert "3 pods are ready" in user.up("clone", "one.skiff", "two"), "the pod is not running"
+@pytest.mark.full
+@pytest.mark.isolated
+def test_a_copy_pulls_from_its_own_registry(user, api, tmp_path):
+    address, remote = user.listed()["one"]["registry"], images.Registry(tmp_path)
+    images.Registry.at(int(address.split(":")[1])).push("pushed", "1", ["sleep", "1000"])
+    remote.push("remote", "latest", ["sleep", "1000"])
+    start_pods(api, busybox_pod("pushed", container={"image": f"{address}/pushed:1", "imagePullPolicy": "Always"}))
+    start_pods(api, busybox_pod("remote", container={"image": "localhost:5000/remote"}, nodeName="node-2"))
+    remote.stop()  # the copies must do without it, although the pull policy is Always
+    user.skiff("export --current one one.skiff")
+    user.skiff("down one")
+    assert "3 pods are ready" in user.skiff("clone one.skiff two").stdout
     # A first clone takes the free port of the original, and a second one cannot.
-    user.up("stop", "two")
-    assert "3 pods are ready" in user.up("clone", "one.skiff", "three"), "the pod is not running"
-    user.up("down", "two", "three")
+    user.skiff("stop two")
+    assert "3 pods are ready" in user.skiff("clone one.skiff three").stdout
+    user.skiff("down two three")
+    assert not user.clusters.exists()
 
 
 def entries_of(file):
-    unpacked = subprocess.run(["zstd", "-dc", file], capture_output=True, check=True).stdout
+    unpacked = run("zstd", "-dc", file, text=False).stdout
     with tarfile.open(fileobj=io.BytesIO(unpacked)) as tar:
         return [(info, tar.extractfile(info).read() if info.isreg() else b"") for info in tar]
 
 
-def write_export(entries):
-    out = io.BytesIO()
-    with tarfile.open(fileobj=out, mode="w") as tar:
-        for info, data in entries:
-            info.size = len(data)
-            tar.addfile(info, io.BytesIO(data))
+def export_of(entries):
+    archive = images.layer(*entries)
     xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
     xxh3.restype, xxh3.argtypes = ctypes.c_uint64, [ctypes.c_char_p, ctypes.c_size_t]
-    trailer = b"\x50\x2a\x4d\x18\x1d\0\0\0skiff-export-%016x" % xxh3(out.getvalue(), len(out.getvalue()))
-    (user.home / "hostile.skiff").write_bytes(out.getvalue() + trailer)
+    return archive + b"\x50\x2a\x4d\x18\x1d\0\0\0skiff-export-%016x" % xxh3(archive, len(archive))
 
 
-def entry(name, kind=tarfile.REGTYPE, target=""):
-    info = tarfile.TarInfo(str(name))
-    info.type, info.linkname, info.mode = kind, str(target), 0o755
-    return info, b"written" if kind == tarfile.REGTYPE else b""
+def file(name):
+    return images.entry(name, b"written", mode=0o755)
 
 
 def directories(path):
     parts = path.split("/")
-    return [entry("/".join(parts[: n + 1]), tarfile.DIRTYPE) for n in range(len(parts))]
+    return [directory("/".join(parts[: n + 1])) for n in range(len(parts))]
 
 
-def hostile_files_are_refused():
-    before = describe(outside)
-    volume = directories("node-1/storage/v")
-    home = "node-1/root" + str(user.home)
-    for cause, entries in (
-        ("not in a directory", [entry(outside / "new")]),
-        ("not in a directory", [entry("../../../../../../outside/new")]),
-        (
-            "not in a directory",
-            [*volume, entry("node-1/storage/v/l", tarfile.SYMTYPE, outside), entry("node-1/storage/v/l/x")],
-        ),
-        (
-            "File exists",
-            [*volume, entry("node-1/storage/v/l", tarfile.SYMTYPE, outside / "canary"), entry("node-1/storage/v/l")],
-        ),
-        ("not an earlier file", [entry("h", tarfile.LNKTYPE, outside / "canary")]),
-        (
-            "not an earlier file",
-            [
-                *volume,
-                entry("node-1/storage/v/l", tarfile.SYMTYPE, outside),
-                entry("h", tarfile.LNKTYPE, "node-1/storage/v/l/canary"),
-            ],
-        ),
-        ("not a part", [entry("skiff")]),
-        ("not a part", [entry("proxy.env")]),
-        ("not a part", directories("node-1/pki")),
-        ("not a part", [entry("cluster.yaml", tarfile.SYMTYPE, outside / "canary")]),
-        *(
-            (
-                "where nodes write",
-                [*directories(os.path.dirname(path) or "x"), entry(path, tarfile.SYMTYPE, f"/host{outside}")],
-            )
-            for path in ("node-1", "registry", "node-1/images/layers", "node-1/storage/v", "node-1/kubelet/pods/p")
-            + (
-                "node-1/kubelet/pod-logs/p",
-                "node-1/root/tmp",
-                "node-1/root/etc/hostname",
-                "node-1/root/var/log/pods",
-                home,
-            )
-        ),
+@pytest.fixture(scope="module")
+def recipient():
+    """Has no cluster between tests."""
+    return LocalUser(23004, 6_000_000)
+
+
+@pytest.fixture
+def outside(recipient):
+    """A folder of the recipient that must not change."""
+    folder = recipient.write("outside/canary", "host-canary").parent
+    before = describe(folder)
+    yield str(folder)
+    assert describe(folder) == before and not recipient.clusters.exists()
+
+
+def refusal_of(recipient, content):
+    (recipient.home / "hostile.skiff").write_bytes(content)
+    return recipient.refused("clone hostile.skiff new")
+
+
+def test_entries_that_leave_the_cluster_or_are_no_part_of_it_are_refused(recipient, outside):
+    volume, path, canary = directories("node-1/storage/v"), "node-1/storage/v/l", f"{outside}/canary"
+    for cause, *entries in (
+        ("not in a directory", file(f"{outside}/new")),
+        ("not in a directory", file("../../../../../../outside/new")),
+        ("not in a directory", *volume, link(path, outside), file(f"{path}/x")),
+        ("File exists", *volume, link(path, canary), file(path)),
+        ("not an earlier file", hard_link("h", canary)),
+        ("not an earlier file", *volume, link(path, outside), hard_link("h", f"{path}/canary")),
+        ("not a part", file("skiff")),
+        ("not a part", file("proxy.env")),
+        ("not a part", *directories("node-1/pki")),
+        ("not a part", link("cluster.yaml", canary)),
     ):
-        write_export(entries)
-        refused(cause, "clone", "hostile.skiff", "new")
-    original = (user.home / "one.skiff").read_bytes()
-    middle = len(original) // 2
-    for cause, content in (
-        ("incomplete", original[:middle]),
-        ("corrupt", original[:middle] + bytes([original[middle] ^ 1]) + original[middle + 1 :]),
-    ):
-        (user.home / "hostile.skiff").write_bytes(content)
-        refused(cause, "clone", "hostile.skiff", "new")
-    assert describe(outside) == before and not user.clusters.exists(), "a refused file has left something"
+        assert cause in refusal_of(recipient, export_of(entries)), entries
 
 
-def a_file_brings_no_access_to_the_host():
+@pytest.mark.parametrize(
+    "path",
+    ["node-1", "registry"]
+    + [f"node-1/{path}" for path in ("images/layers", "storage/v", "kubelet/pods/p", "kubelet/pod-logs/p")]
+    + [f"node-1/root{path}" for path in ("/tmp", "/etc/hostname", "/var/log/pods", "{home}")],
+)
+def test_a_link_where_nodes_write_is_refused(recipient, outside, path):
+    path = path.format(home=recipient.home)
+    entries = [*directories(os.path.dirname(path) or "x"), link(path, f"/host{outside}")]
+    assert "where nodes write" in refusal_of(recipient, export_of(entries))
+
+
+def test_a_damaged_file_is_refused(recipient, outside, exported):
+    content = bytearray(exported.read_bytes())
+    assert "incomplete" in refusal_of(recipient, content[: len(content) // 2])
+    content[len(content) // 2] ^= 1
+    assert "corrupt" in refusal_of(recipient, content)
+
+
+@pytest.fixture
+def imported(recipient, outside, exported):
+    """Starts the cluster "new" from a file that asks for access to the host. Returns the command's output."""
     settings = {
         "nodes": 2,
         "registryPort": 5005,
@@ -439,84 +436,67 @@ def a_file_brings_no_access_to_the_host():
         "mounts": [f"{outside}:/srv/outside"],
         "allowHostPorts": ["22"],
         "serverFlags": [f"--encryption-keys-command=touch {outside}/ran", f"--write-kubeconfig={outside}/written"],
-        "contexts": [{"kubeconfig": str(outside / "canary"), "name": "x", "madeKubeconfig": True}],
+        "contexts": [{"kubeconfig": f"{outside}/canary", "name": "x", "madeKubeconfig": True}],
     }
-    entries = entries_of(user.home / "one.skiff")
-    etc = next(n for n, (info, _) in enumerate(entries) if info.name == "node-1/root/etc")
-    entries.insert(etc + 1, entry("node-1/root/etc/ld.so.preload"))
-    write_export([(i, json.dumps(settings).encode() if i.name == "cluster.yaml" else data) for i, data in entries])
-    output = user.up("clone", "hostile.skiff", "new", "--wait=0")
-    for flag in ("--address", "--mounts", "--allow-host-ports", "--encryption-keys-command", "--write-kubeconfig"):
-        assert flag in output, f"{flag} is not mentioned: {output}"
-    stored = (user.clusters / "new/cluster.yaml").read_text()
-    assert "outside" not in stored and "0.0.0.0" not in stored and "allowHostPorts" not in stored, stored
-    own = user.clusters / "new"
-    assert not list(own.rglob("ld.so.preload")), "the file chooses the libraries of a node"
-    user.apply("new", pod_with({"hostPath": {"path": str(own)}}, "settings"))
-    user.on("new", "wait", "--for=jsonpath={.status.reason}=PodSecurity", "pod/settings", "--timeout=60s")
-    user.on("new", "delete", "pod/settings")
-    user.up("stop", "new")
-    user.up("up", "new", "--", "--node-pod-security", "privileged")
-    for name, path in ("direct", str(own)), ("below-host", f"/host{own}"):
-        user.apply("new", pod_with({"hostPath": {"path": path}}, name))
-        user.on("new", "wait", "--for=condition=Ready", f"pod/{name}", "--timeout=60s")
+    entries = entries_of(exported)
+    names = [info.name for info, _ in entries]
+    entries[names.index("cluster.yaml")] = images.entry("cluster.yaml", json.dumps(settings).encode())
+    entries.insert(names.index("node-1/root/etc") + 1, file("node-1/root/etc/ld.so.preload"))
+    (recipient.home / "hostile.skiff").write_bytes(export_of(entries))
+    yield recipient.skiff("clone hostile.skiff new --wait=0").stdout
+    recipient.skiff("down --all")
+
+
+def test_a_file_brings_no_access_to_the_host(recipient, imported):
+    for flag in "--address", "--mounts", "--allow-host-ports", "--encryption-keys-command", "--write-kubeconfig":
+        assert flag in imported
+    own, api = recipient.clusters / "new", recipient.api("new")
+    stored = (own / "cluster.yaml").read_text()
+    assert "outside" not in stored and "0.0.0.0" not in stored and "allowHostPorts" not in stored
+    assert not list(own.rglob("ld.so.preload"))
+    api.create(pod_with(host_path(own), "settings"))
+    api.wait("pod", "settings", lambda pod: pod["status"]["reason"] == "PodSecurity")
+    api.delete("pod", "settings")
+
+
+@pytest.mark.full
+def test_host_paths_of_an_imported_cluster_need_permission(recipient, outside, imported):
+    recipient.skiff("stop new")
+    recipient.skiff("up new -- --node-pod-security privileged")
+    own, api = recipient.clusters / "new", recipient.api("new")
+    for name, path in ("direct", own), ("below-host", f"/host{own}"):
+        start_pods(api, pod_with(host_path(path), name))
         files = [f"/data/{file}" for file in ("cluster.yaml", "saved/cluster.yaml", "skiff", "proxy.env")]
-        errors = user.on("new", "exec", name, "--", "busybox", "touch", *files, ok=False).stderr
-        assert errors.count("Read-only") == len(files), f"a pod can write to {path}: {errors}"
-    user.on("new", "delete", "pod/direct", "pod/below-host")
-    readers = {"through-host": f"/host{outside}", "through-home": str(outside)}
-    user.apply("new", *(pod_with({"hostPath": {"path": path}}, name) for name, path in readers.items()))
-    user.on("new", "wait", "--for=condition=Ready", *(f"pod/{name}" for name in readers), "--timeout=60s")
-    user.up("export", "--current", "new", "one.skiff")
-    refused("default/through-home", "clone", "one.skiff", "allowed")
-    user.up("clone", "one.skiff", "allowed", "--allow-host-paths")
+        assert api.exec(name, "busybox", "touch", *files, ok=False).stderr.count("Read-only") == len(files)
+        api.delete("pod", name)
+    readers = {"through-host": f"/host{outside}", "through-home": outside}
+    start_pods(api, *(pod_with(host_path(path), name) for name, path in readers.items()))
+    recipient.skiff("export --current new new.skiff")
+    assert "default/through-home" in recipient.refused("clone new.skiff allowed")
+    recipient.skiff("clone new.skiff allowed --allow-host-paths")
     for name in readers:
-        seen = [user.on(cluster, "exec", name, "--", "ls", "/data").stdout for cluster in ("new", "allowed")]
-        assert seen == ["", "canary\n"], f"{name} sees {seen}"
-    user.up("down", "new", "allowed")
-    assert os.listdir(outside) == ["canary"], "the file has written to the host"
+        assert api.sh(name, "ls /data") == ""
+        assert recipient.api("allowed").sh(name, "ls /data") == "canary\n"
 
 
-def a_full_disk_loses_nothing():
-    user.clusters.mkdir(parents=True)
-    subprocess.run(
-        ["mount", "-t", "tmpfs", "-o", f"size=1g,uid={user.uid},gid={user.uid}", "x", user.clusters], check=True
-    )
-    try:
-        user.up("up", "one")
-        data = user.clusters / "one/node-1/root/data"
-        data.write_bytes(b"1" * (40 << 20))
-        os.chown(data, user.uid, user.uid)
-        user.up("save", "one")
-        data.write_bytes(b"2" * (40 << 20))
-        size = shutil.disk_usage(user.clusters).used + (30 << 20)
-        subprocess.run(["mount", "-o", f"remount,size={size}", user.clusters], check=True)
-        for args in ("save one", "reset one", "clone one two", "export --current one one.skiff"):
-            refused("No space left", *args.split())
-            assert os.listdir(user.clusters) == ["one"] and data.read_bytes() == b"2" * (40 << 20), args
-            user.on("one", "get", "--raw=/readyz")
-        subprocess.run(["mount", "-o", "remount,size=1g", user.clusters], check=True)
-        user.up("reset", "one")
-        assert data.read_bytes() == b"1" * (40 << 20), "the earlier save is damaged"
-    finally:
-        user.up("down", "--all", ok=False)
-        subprocess.run(["umount", "-l", user.clusters], check=True)
+@pytest.mark.isolated
+def test_a_full_disk_loses_nothing():
+    user = LocalUser(23003, 5_000_000)
+    user.run("mkdir", "-p", user.clusters)
+    run("mount", "-t", "tmpfs", "-o", f"size=1g,uid={user.uid},gid={user.uid}", "x", user.clusters)
+    user.skiff("up one")
+    data = user.write(user.clusters / "one/node-1/root/data", "1" * (40 << 20))
 
+    def is_filled_with(byte):
+        return data.read_bytes() == byte * (40 << 20)
 
-STEPS = [
-    a_cluster_is_prepared,
-    all_nodes_are_saved_at_one_moment,
-    files_keep_their_metadata,
-    root_starts_the_file_of_a_user,
-    credentials_open_only_their_own_cluster,
-    killed_commands_lose_nothing,
-    parallel_commands_take_turns,
-    reset_asks_and_says_what_it_discards,
-    host_folders_are_neither_copied_nor_deleted,
-    lost_keys_get_the_same_context,
-    a_copy_pulls_from_its_own_registry,
-    hostile_files_are_refused,
-    a_file_brings_no_access_to_the_host,
-    a_full_disk_loses_nothing,
-]
-raise SystemExit(harness.run_steps("saved cluster safety", STEPS, user))
+    user.skiff("save one")
+    data.write_bytes(b"2" * (40 << 20))
+    run("mount", "-o", f"remount,size={shutil.disk_usage(user.clusters).used + (30 << 20)}", user.clusters)
+    for line in "save one", "reset one", "clone one two", "export --current one one.skiff":
+        assert "No space left" in user.refused(line)
+        assert os.listdir(user.clusters) == ["one"] and is_filled_with(b"2"), line
+        user.api("one").text("/readyz")
+    run("mount", "-o", "remount,size=1g", user.clusters)
+    user.skiff("reset one")
+    assert is_filled_with(b"1")

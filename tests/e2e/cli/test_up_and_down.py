@@ -1,219 +1,179 @@
 """Local clusters start and end in parallel, and `skiff down` deletes only what was meant."""
-import concurrent.futures
-import json
 import os
 import pathlib
 import shutil
 import signal
 import socket
 
-import harness
-from harness import check, wait_for
-from local_clusters import LocalCluster
+import pytest
+import yaml
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-user = LocalCluster()
-CLUSTERS = user.data / "skiff/clusters"
+from common import on_terminal, run, text_of, wait_for
+from local_clusters import LocalUser
+from manifests import manifest
 
-
-def skiff(line):
-    return user.run(user.skiff, *line.split(), ok=False, seconds=240)
+pytestmark = pytest.mark.long
 
 
-def in_parallel(*lines):
-    with concurrent.futures.ThreadPoolExecutor(len(lines)) as pool:
-        results = list(pool.map(skiff, lines))
-    failures = [f"{line}: {done.stderr}" for line, done in zip(lines, results) if done.returncode != 0]
-    assert not failures, "".join(failures)
+@pytest.fixture(scope="module")
+def user():
+    """Has the cluster "precious", and no other between tests."""
+    user = LocalUser()
+    user.skiff("up precious")
+    return user
 
 
-def names():
-    return user.up("ls", "-o", "name").split()
+def names(user):
+    return user.skiff("ls -o name").stdout.split()
 
 
-def contexts():
-    return user.kubectl("config", "get-contexts", "-o", "name").split()
+def contexts(user):
+    return sorted(context["name"] for context in yaml.safe_load(user.config.read_text())["contexts"])
 
 
-def on_terminal(line, answer, redirected=False):
-    return harness.on_terminal([user.skiff, *line.split()], answer, user.env, redirected)
+def answer(user, line, text, redirected=False):
+    return on_terminal([user.binary, *line.split()], text, user.env, redirected)
 
 
-def clusters_start_in_parallel():
-    in_parallel("up a", "up b", "up c", "up c")
-    clusters = json.loads(user.up("ls", "-o", "json"))
-    assert len({cluster[key] for cluster in clusters for key in ("server", "registry")}) == 6, clusters
-    assert contexts() == ["skiff-a", "skiff-b", "skiff-c", "work"]
+@pytest.mark.full
+@pytest.mark.isolated
+def test_clusters_start_and_end_in_parallel():
+    user = LocalUser()
+    user.at_once("up a", "up b", "up c", "up c")
+    clusters = user.listed().values()
+    assert len({cluster[key] for cluster in clusters for key in ("server", "registry")}) == 6
+    assert contexts(user) == ["skiff-a", "skiff-b", "skiff-c", "work"]
     for cluster in clusters:
-        assert cluster["server"] in user.kubectl("--context", cluster["context"], "cluster-info"), cluster
+        assert cluster["server"] in user.kubectl("cluster-info --context", cluster["context"]).stdout
 
-
-def up_and_down_in_parallel():
-    in_parallel("down a", "down b", "up precious", "up c", "down c")
+    user.at_once("down a", "down b", "up d", "up c", "down c")
     # Either order of the last two is right, but not a mixture.
-    assert contexts() == [f"skiff-{name}" for name in names()] + ["work"], f"{contexts()} for {names()}"
-    assert sorted(path.name for path in CLUSTERS.iterdir()) == names(), "files are left"
-    if "c" in names():
-        user.kubectl("--context", "skiff-c", "get", "node", "node-1")
-        user.up("down", "c")
+    assert contexts(user) == [f"skiff-{name}" for name in names(user)] + ["work"]
+    assert sorted(os.listdir(user.clusters)) == names(user)
+    if "c" in names(user):
+        user.api("c").get("node", "node-1")
+        user.skiff("down c")
+    assert names(user) == ["d"]
 
 
-def ports_stay_with_their_cluster():
+@pytest.mark.full
+def test_ports_stay_with_their_cluster(user):
     def ports(name):
         def listed():
-            cluster = next(c for c in json.loads(user.up("ls", "-o", "json")) if c["name"] == name)
+            cluster = user.listed()[name]
             found = [(p["name"], p["address"]) for p in cluster["ports"]]
             # Two for Ingresses, one for all Services, and a load balancer and node port each for TCP and UDP.
             return len(found) == 7 and [*found, cluster["server"], cluster["registry"]]
 
         return wait_for(f"the ports of {name}", listed)
 
-    user.up("up", "a")
+    user.skiff("up a")
     spec = {"type": "LoadBalancer", "ports": [{"name": p.lower(), "port": 5432, "protocol": p} for p in ("TCP", "UDP")]}
-    (user.home / "db.json").write_text(
-        json.dumps({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "db"}, "spec": spec})
-    )
-    user.kubectl("create", "-f", "db.json")
+    user.api("a").create(manifest("Service", "db", spec=spec))
     original = ports("a")
-    in_parallel("stop a", "stop a")
-    user.up("clone", "a", "b")
+    user.at_once("stop a", "stop a")
+    user.skiff("clone a b")
     copy = ports("b")
-    assert not set(original) & set(copy), f"the copy has ports of the stopped original: {copy}"
-    in_parallel("start a", "start a")
-    assert ports("a") == original, "the original's ports have moved"
-    user.up("down", "a")
-    in_parallel("reset b", "reset b")
-    assert ports("b") == copy, "a reset has moved the ports"
-    user.up("stop", "b")
+    assert not set(original) & set(copy)
+    user.at_once("start a", "start a")
+    assert ports("a") == original
+    user.skiff("down a")
+    user.at_once("reset b", "reset b")
+    assert ports("b") == copy
+    user.skiff("stop b")
     with socket.create_server(("127.0.0.1", 5433)):
-        assert "port 5433 is in use" in skiff("start b").stderr, "a port has moved without a warning"
-    user.up("down", "b")
+        assert "port 5433 is in use" in user.skiff("start b", ok=False).stderr
+    user.skiff("down b")
 
 
-def exports_to_one_file_take_turns():
-    in_parallel(*["export precious same.skiff"] * 3)
-    assert [path.name for path in user.home.glob("same.*")] == ["same.skiff"], "files are left"
+@pytest.mark.full
+def test_exports_to_one_file_take_turns(user):
+    user.at_once(*["export precious same.skiff"] * 3)
+    assert [path.name for path in user.home.glob("same.*")] == ["same.skiff"]
 
 
-def kill_when(line, condition):
-    process = user.spawn(*line.split())
-    wait_for(f"the moment to kill skiff {line}", condition, pause=0.001)
-    process.kill()
-    process.communicate()
+def test_killed_commands_can_be_followed_by_any_other(user):
+    def kill_when(line, condition):
+        process = user.spawn(line)
+        wait_for(f"the moment to kill skiff {line}", condition, pause=0.001)
+        process.kill()
+        process.communicate()
 
+    kill_when("up a", (user.clusters / "a/log").exists)
+    user.skiff("up a")
 
-def killed_commands_can_be_followed_by_any_other():
-    kill_when("up a", (CLUSTERS / "a/log").exists)
-    user.up("up", "a")
-
-    command = f"\0keep\0{CLUSTERS}/a\0"
-    processes = [p for p in pathlib.Path("/proc").glob("[0-9]*") if command in harness.text_of(p / "cmdline")]
-    (supervisor,) = [int(p.name) for p in processes if os.getsid(int(p.name)) == int(p.name)]
+    command = f"\0keep\0{user.clusters}/a\0"
+    processes = [int(p.name) for p in pathlib.Path("/proc").glob("[0-9]*") if command in text_of(p / "cmdline")]
+    (supervisor,) = [pid for pid in processes if os.getsid(pid) == pid]
     os.kill(supervisor, signal.SIGSTOP)
-    try:
-        kill_when("stop a", lambda: "ShdPnd:\t0000000000004000" in harness.text_of(f"/proc/{supervisor}/status"))
-    finally:
-        os.kill(supervisor, signal.SIGCONT)
-    user.up("start", "a")
-    assert command not in harness.text_of(f"/proc/{supervisor}/cmdline"), "the cluster is about to stop"
+    kill_when("stop a", lambda: "ShdPnd:\t0000000000004000" in text_of(f"/proc/{supervisor}/status"))
+    os.kill(supervisor, signal.SIGCONT)
+    user.skiff("start a")
+    assert command not in text_of(f"/proc/{supervisor}/cmdline"), "the cluster is about to stop"
 
     lock = user.home / ".kube/config.lock"
     lock.touch(0)  # as kubectl does
-    kill_when("down a", lambda: user.up("ls").count(" running ") == 1)
+    kill_when("down a", lambda: user.skiff("ls").stdout.count(" running ") == 1)
     lock.unlink()
-    skiff("down a")
-    assert names() == ["precious"] and contexts() == ["skiff-precious", "work"], f"{contexts()} for {names()}"
+    user.skiff("down a", ok=False)
+    assert names(user) == ["precious"] and contexts(user) == ["skiff-precious", "work"]
 
 
-def down_never_guesses():
-    assert "name one of: precious" in skiff("down").stderr, "the only cluster was taken for the default one"
-    hint = user.up("up", "--kubeconfig", "other").split("Delete: ")[1]
-    for line in ("down", "down precious --kubeconfig other", "down --cluster="):
-        assert skiff(line).returncode == 1 and names() == ["default", "precious"], f"skiff {line} deleted a cluster"
+def test_down_never_guesses(user):
+    assert "name one of: precious" in user.refused("down")
+    hint = user.skiff("up --kubeconfig other").stdout.split("Delete: ")[1]
+    for line in "down", "down precious --kubeconfig other", "down --cluster=":
+        user.refused(line)
+        assert names(user) == ["default", "precious"]
     user.run("env", "-u", "SKIFF_CLUSTERS", f"PATH={user.home}:{user.env['PATH']}", "sh", "-c", hint)
-    assert names() == ["precious"], f"{hint} left {names()}"
+    assert names(user) == ["precious"]
 
 
-def foreign_directories_are_kept():
-    files = [CLUSTERS / "project/cluster.yaml", CLUSTERS / "photos/one"]
-    for file in files:
-        file.parent.mkdir()
-        file.write_text("nodes: 1\n")
-    for line in ("down project", "up project", "up photos", "down photos"):
-        assert skiff(line).returncode == 1, f"skiff {line} was accepted"
-    for file in files:
-        assert list(file.parent.iterdir()) == [file] and file.read_text() == "nodes: 1\n", f"{file} was changed"
-        file.unlink()
-        file.parent.rmdir()
+@pytest.mark.parametrize("name, file", [("project", "cluster.yaml"), ("photos", "one")])
+def test_a_foreign_directory_is_kept(user, name, file):
+    path = user.write(user.clusters / name / file, "nodes: 1\n")
+    for verb in "down", "up", "down":
+        user.refused(verb, name)
+    assert list(path.parent.iterdir()) == [path] and path.read_text() == "nodes: 1\n"
+    shutil.rmtree(path.parent)
 
 
-def a_node_with_data_is_kept():
-    user.up("up", "precious", "--nodes", "2")
-    data = CLUSTERS / "precious/node-2/storage/pvc-unknown"
+def test_a_node_with_data_is_kept(user):
+    user.skiff("up precious --nodes 2")
+    data = user.clusters / "precious/node-2/storage/pvc-unknown"
     data.mkdir(parents=True)
-    assert "data without a PersistentVolume" in skiff("up precious --nodes 1").stderr and data.exists(), "the node was removed"
+    assert "data without a PersistentVolume" in user.refused("up precious --nodes 1") and data.exists()
     data.rmdir()
 
-    data = CLUSTERS / "precious/node-2/root/mnt/data/row"
-    data.parent.mkdir(parents=True)
-    data.write_text("mine")
+    data, api = user.write(user.clusters / "precious/node-2/root/mnt/data/row", "mine"), user.api("precious")
     sizes = {"accessModes": ["ReadWriteOnce"], "storageClassName": "manual"}
     for kind, spec in (
         ("PersistentVolume", {"capacity": {"storage": "1Mi"}, "hostPath": {"path": "/mnt/data"}}),
         ("PersistentVolumeClaim", {"resources": {"requests": {"storage": "1Mi"}}}),
     ):
-        document = {"apiVersion": "v1", "kind": kind, "metadata": {"name": "static"}, "spec": {**sizes, **spec}}
-        (user.home / "object.json").write_text(json.dumps(document))
-        user.kubectl("create", "-f", user.home / "object.json")
-    user.kubectl("wait", "--for=jsonpath={.status.phase}=Bound", "pv/static")
-    assert "default/static" in skiff("up precious --nodes 1").stderr and data.exists(), "a hostPath volume was deleted"
+        api.create(manifest(kind, "static", spec={**sizes, **spec}))
+    api.wait("pv", "static", lambda volume: volume["status"]["phase"] == "Bound")
+    assert "default/static" in user.refused("up precious --nodes 1") and data.exists()
     shutil.rmtree(data.parent)
+    assert "[y/N]" in answer(user, "up precious --nodes 1", "\n")[1], "a volume without data keeps the node"
 
 
-def a_terminal_is_asked():
-    for line, target in (
-        ("up precious --nodes 1", "node-2"),
-        ("down precious", '"precious"'),
-        ("down --all", '"precious"'),
-    ):
-        code, output = on_terminal(line, "\n")
-        assert code == 1 and target in output and "[y/N]" in output and names() == ["precious"], output
-    code, output = on_terminal("down precious", "\n", redirected=True)
-    assert code == 1 and "[y/N]" in output and names() == ["precious"], output
+@pytest.mark.parametrize("line, target, redirected", [("up precious --nodes 1", "node-2", False), ("down precious", '"precious"', False), ("down --all", '"precious"', False), ("down precious", "", True)])
+def test_a_terminal_is_asked(user, line, target, redirected):
+    user.skiff("up precious --nodes 2")
+    code, output = answer(user, line, "\n", redirected)
+    assert code == 1 and target in output and "[y/N]" in output
+    assert names(user) == ["precious"]
 
 
-def a_mount_is_not_entered():
-    (user.home / "disk").mkdir()
-    (user.home / "disk/row").write_text("foreign")
-    point = CLUSTERS / "precious/node-1/disk"
+@pytest.mark.isolated
+def test_a_mount_is_not_entered(user):
+    row, point = user.write("disk/row", "foreign"), user.clusters / "precious/node-1/disk"
     point.mkdir()
-    user.run("mount", "--bind", user.home / "disk", point)
-    try:
-        assert skiff(f"down precious --kubeconfig {user.config}").returncode == 1, "a part of the cluster is left without an error"
-        assert (user.home / "disk/row").exists(), "mounted files were deleted"
-    finally:
-        user.run("umount", point)
-    assert "partly deleted" in skiff("start precious").stderr, "a part of a cluster was started"
-    code, output = on_terminal("down precious", "y\n")
-    assert code == 0 and not CLUSTERS.exists() and contexts() == ["work"], output
-
-
-raise SystemExit(
-    harness.run_steps(
-        "up_and_down",
-        [
-            clusters_start_in_parallel,
-            up_and_down_in_parallel,
-            ports_stay_with_their_cluster,
-            exports_to_one_file_take_turns,
-            killed_commands_can_be_followed_by_any_other,
-            down_never_guesses,
-            foreign_directories_are_kept,
-            a_node_with_data_is_kept,
-            a_terminal_is_asked,
-            a_mount_is_not_entered,
-        ],
-        user,
-    )
-)
+    run("mount", "--bind", row.parent, point)
+    user.refused("down precious --kubeconfig", user.config)
+    assert row.exists()
+    run("umount", point)
+    assert "partly deleted" in user.refused("start precious")
+    assert answer(user, "down precious", "y\n")[0] == 0
+    assert not user.clusters.exists() and contexts(user) == ["work"]

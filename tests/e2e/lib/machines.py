@@ -16,6 +16,7 @@ from networks import BRIDGE_MAC, Network
 from private_host import enter_cgroup_namespace
 
 INSTALLED = "/usr/local/bin/skiff"
+UNIT = "/etc/systemd/system/skiff.service"
 
 
 def systemctl(home):

@@ -60,12 +60,6 @@ class Cpuset:
 
     def __init__(self):
         self.own = re.search(r"^\d+:cpuset:(.*)", pathlib.Path("/proc/self/cgroup").read_text(), re.M)
-        if not self.own:
-            return
-        group = _create_cgroup("cpuset", self.own[1])
-        for name in "cpuset.cpus", "cpuset.mems":
-            (group / name).write_text((group.parent / name).read_text())
-        (group / "cgroup.procs").write_text("0")
 
 
 @functools.cache
@@ -76,17 +70,29 @@ def enter_cgroup_namespace():
     groups, commands = [], ["mount -t tmpfs -o mode=755 tmpfs /sys/fs/cgroup"]
     for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines():
         _, controllers, own = line.split(":", 2)
-        if controllers != "cpuset":  # it needs CPUs assigned
-            # In v2, a cgroup with processes passes no controllers on.
-            groups.append(_create_cgroup(controllers, own if controllers else "/"))
-            (groups[-1] / "cgroup.procs").write_text("0")
+        # In v2, a cgroup with processes passes no controllers on.
+        group = _create_cgroup(controllers, own if controllers else "/")
+        if controllers == "cpuset":  # each of its cgroups needs CPUs assigned, so it is not mounted
+            for name in "cpuset.cpus", "cpuset.mems":
+                (group / name).write_text((group.parent / name).read_text())
+        else:
+            groups.append(group)
             name = controllers.removeprefix("name=") or "unified"
             commands.append(mount_command(controllers, f"/sys/fs/cgroup/{name}"))
+        (group / "cgroup.procs").write_text("0")
     sandbox.call("unshare", CLONE_NEWCGROUP)
     for group in groups:
         (group / "test.scope").mkdir()
         (group / "test.scope/cgroup.procs").write_text("0")
     return " && ".join(commands)
+
+
+def complete_cgroup_mounts():
+    """Upstream's kubelet and container runtimes also need cpuset in cgroup v1, or v2 at its usual place."""
+    if ":cpuset:" in pathlib.Path("/proc/self/cgroup").read_text():
+        mount_hierarchy("cpuset", "/sys/fs/cgroup/cpuset")
+    else:
+        mount_hierarchy("", "/sys/fs/cgroup")
 
 
 class PrivateHost:

@@ -1,17 +1,14 @@
 """The release binary has the exploit mitigations that docs/security.md claims, and loads no library of the host."""
 import json
-import os
 import pathlib
 import re
-import subprocess
-import tempfile
 
-import harness
-from harness import Cluster, check
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = Cluster()
+from common import SKIFF, run, text_of
+from local_clusters import LocalUser, replace_host_file
+
+pytestmark = pytest.mark.release_build
 FLAGS = {
     "-fPIE",
     "-fstack-protector-strong",
@@ -19,89 +16,74 @@ FLAGS = {
     "-D_FORTIFY_SOURCE=2",
     "-D_GLIBCXX_ASSERTIONS",
 }
+CANARY = """
+#include <fcntl.h>
+#include <unistd.h>
+__attribute__((constructor)) static void record_program(void) {
+  char path[4096];
+  write(open("%s", O_WRONLY | O_APPEND), path, readlink("/proc/self/exe", path, sizeof path));
+}"""
 
 
-def output(*args):
-    return subprocess.run(args, capture_output=True, text=True, check=True).stdout
+@pytest.fixture(scope="module")
+def symbols():
+    """Their addresses, by name."""
+    lines = run("nm", "--no-sort", "--defined-only", SKIFF + ".debug").stdout.splitlines()
+    return {name: int(address, 16) for address, _, name in (line.split(" ", 2) for line in lines)}
 
 
-def the_binary_is_a_static_pie():
-    for program in (cluster.skiff, cluster.skiff + "-shim"):  # the second is embedded in the first
-        elf = output("readelf", "--wide", "--file-header", "--program-headers", "--dynamic", program)
-        assert re.search(r"Type:\s+DYN", elf), f"{program} is not position-independent"
-        assert "INTERP" not in elf and "NEEDED" not in elf, f"{program} depends on shared libraries"
-        assert "GNU_RELRO" in elf and "NOW" in elf, f"the relocations of {program} stay writable"
-        assert re.search(r"GNU_STACK.* RW ", elf) and " RWE " not in elf, f"a segment of {program} is writable and executable"
+@pytest.mark.parametrize("suffix", ["", "-shim"], ids=["skiff", "embedded shim"])
+def test_the_binary_is_a_static_pie(suffix):
+    elf = run("readelf", "--wide", "--file-header", "--program-headers", "--dynamic", SKIFF + suffix).stdout
+    assert re.search(r"Type:\s+DYN", elf)
+    assert "INTERP" not in elf and "NEEDED" not in elf
+    assert "GNU_RELRO" in elf and "NOW" in elf
+    assert re.search(r"GNU_STACK.* RW ", elf) and " RWE " not in elf
 
 
-def all_code_is_compiled_with_checks():
-    commands = json.loads((pathlib.Path(cluster.skiff).parent / "compile_commands.json").read_text())
+def test_all_code_is_compiled_with_checks():
+    commands = json.loads(pathlib.Path(SKIFF).with_name("compile_commands.json").read_text())
     assert len(commands) > 100, "the compilation database is incomplete"
     for command in commands:
         assert FLAGS <= set(command["command"].split()), f"{command['file']} lacks a hardening flag"
-    symbols = output("nm", cluster.skiff + ".debug")
-    assert "__glibcxx_assert_fail" in symbols and "__memcpy_chk" in symbols, "the checks are not linked"
 
 
-def no_host_library_is_loaded():
-    """The host's configuration names NSS, OpenSSL and iconv modules, which record that they were loaded."""
-    with tempfile.TemporaryDirectory(prefix="skiff-e2e-libraries-") as directory:
-        home = pathlib.Path(directory)
-        home.chmod(0o777)
-        loaded, library = home / "loaded", home / "libnss_canary.so.2"
-        source = f"""#include <fcntl.h>
-            #include <unistd.h>
-            __attribute__((constructor)) static void record_program(void) {{
-              char path[4096];
-              write(open("{loaded}", O_CREAT | O_WRONLY | O_APPEND, 0666), path, readlink("/proc/self/exe", path, sizeof path));
-            }}"""
-        subprocess.run(["gcc", "-shared", "-fPIC", "-x", "c", "-", "-o", library], input=source, text=True, check=True)
-        (home / "nsswitch.conf").write_text(
-            "".join(f"{name}: canary files\n" for name in ("passwd", "group", "hosts", "services"))
-        )
-        (home / "openssl.cnf").write_text(
+# The linker drops unused functions, so the last two exist only if the C library's calls are redirected to them.
+@pytest.mark.parametrize("function", ["__glibcxx_assert_fail", "__memcpy_chk", "__wrap_dlopen", "__wrap___libc_dlopen_mode"])
+def test_a_protective_function_is_linked(symbols, function):
+    assert any(function in name for name in symbols)
+
+
+def test_the_targets_of_indirect_branches_are_marked(symbols):
+    """For CET on x86-64, and BTI on arm64. Virtual destructors ("D0") are always called indirectly."""
+    destructors = sorted(name for name in symbols if re.fullmatch(r"_ZN5skiff\w+D0Ev", name))
+    assert len(destructors) > 100
+    for name in "main", *destructors[:: len(destructors) // 10]:
+        limits = f"--start-address={symbols[name]}", f"--stop-address={symbols[name] + 4}"
+        assert re.search(r"\b(endbr64|bti|paciasp)\b", run("objdump", "--disassemble", *limits, SKIFF).stdout), name
+
+
+@pytest.mark.isolated
+def test_no_host_library_is_loaded():
+    """The host's configuration names NSS and OpenSSL modules, which record that they were loaded."""
+    user = LocalUser(23456)  # whom /etc/passwd lacks
+    user.env["LD_LIBRARY_PATH"] = str(user.home)
+    loaded, library = user.write("loaded", "", 0o666), user.home / "libnss_canary.so.2"
+    run("gcc", "-shared", "-fPIC", "-x", "c", "-", "-o", library, input=CANARY % loaded)
+    databases = "passwd", "group", "hosts", "services"
+    replace_host_file("/etc/nsswitch.conf", "".join(f"{name}: canary files\n" for name in databases))
+    replace_host_file("/etc/ssl/openssl.cnf",
             f"openssl_conf=a\n[a]\nproviders=b\nalg_section=d\n[b]\nc=c\n[c]\nmodule={library}\nactivate=1\n"
             "[d]\ndefault_properties=fips=yes\n"
         )
-        for name in ("subuid", "subgid"):  # newuidmap refuses these, because the user has no name
-            (home / name).write_text("23456:300000:65536\n")
-        harness.docker_archive(home / "image.tar", "example:1", ["true"])
-        (home / "skiff").write_bytes(pathlib.Path(cluster.skiff).read_bytes())
-        (home / "skiff").chmod(0o755)
-        env = {"PATH": os.environ["PATH"], "HOME": directory}
+    for path in "/etc/subuid", "/etc/subgid":  # newuidmap refuses these, because the user has no name
+        replace_host_file(path, "23456:300000:65536\n")
 
-        def run(*args):
-            """Runs a command as a user that /etc/passwd lacks."""
-            script = """set -e; for file in nsswitch.conf subuid subgid ssl/openssl.cnf; do mount --bind "${file##*/}" /etc/$file; done
-                exec setpriv --reuid 23456 --regid 23456 --clear-groups "$@" """
-            return subprocess.run(
-                ["unshare", "--mount", "sh", "-c", script, "sh", "env", f"LD_LIBRARY_PATH={home}", *args],
-                env=env,
-                cwd=home,
-                capture_output=True,
-                text=True,
-            )
-
-        run("getent", "passwd", "23456")
-        assert "/getent" in harness.text_of(loaded), "an ordinary program does not load the module, so this test proves nothing"
-        try:
-            up = run("./skiff", "up")
-            assert up.returncode == 0, f"skiff up: exit code {up.returncode}: {up.stderr}"
-            imported = run("./skiff", "image", "import", "image.tar")
-            assert imported.returncode == 0, f"skiff image import: exit code {imported.returncode}: {imported.stderr}"
-            (home / "absent").write_text((home / ".kube/config").read_text().replace("127.0.0.1", "absent.invalid"))
-            lookup = run("./skiff", "kubectl", "--kubeconfig", "absent", "get", "nodes")
-            assert lookup.returncode == 1 and "failed to resolve" in lookup.stderr, f"exit code {lookup.returncode}: {lookup.stderr}"
-        finally:
-            run("./skiff", "down", "default")
-        assert "/skiff" not in loaded.read_text(), "skiff has loaded a library of the host"
-    symbols = output("nm", cluster.skiff + ".debug")
-    # The linker drops unused functions, so these exist only if the C library's calls are redirected to them.
-    assert "__wrap_dlopen" in symbols and "__wrap___libc_dlopen_mode" in symbols, "the loaders for shared libraries are not replaced"
-
-
-raise SystemExit(
-    harness.run_steps(
-        "hardening", [the_binary_is_a_static_pie, all_code_is_compiled_with_checks, no_host_library_is_loaded], cluster
-    )
-)
+    user.run("getent", "passwd", "23456", ok=False)
+    assert "/getent" in text_of(loaded), "an ordinary program does not load the module, so this test proves nothing"
+    user.skiff("up")
+    user.load()
+    user.write("absent", user.config.read_text().replace("127.0.0.1", "absent.invalid"))
+    assert "failed to resolve" in user.refused("kubectl --kubeconfig absent get nodes")
+    user.skiff("down default")
+    assert "/skiff" not in text_of(loaded)

@@ -1,330 +1,246 @@
 """skiff install and uninstall, on a machine whose /etc and /usr/local are this test's own, with a stand-in for systemd."""
 import concurrent.futures
-import filecmp
 import itertools
 import os
 import pathlib
 import shutil
-import subprocess
-import sys
-import tempfile
+import zlib
 
-import harness
+import pytest
+
+import sandbox
 import x509
-from harness import check, wait_for
+from api import Api, is_ready
+from common import SKIFF, run, sh, text_of, wait_for
 from kubeconfig_agent import kubeconfig
-from machines import SKIFF, systemctl
+from machines import INSTALLED, UNIT, systemctl
+from manifests import deployment, manifest
+from node_state import count_groups, group_name, state_dir
 
-harness.fetch_kubectl()
-harness.enter_namespace()  # also a mount namespace
-
-home = pathlib.Path(tempfile.mkdtemp(prefix="skiff-install-"))
-data = home / "data"  # a symlink to another disk
-disk = home / "other disk"
-UNIT = "/etc/systemd/system/skiff.service"
+pytestmark = pytest.mark.long
+PREVIOUS = INSTALLED + ".previous"
 PROXY = "http://ali:a$b@proxy.example:3128"
+# In the working directory. The first is a symlink to the second.
+DATA, DISK = pathlib.Path("data"), pathlib.Path("other disk")
+PREPARE = f"""set -e
+mkdir '{DISK}'; mount -t tmpfs tmpfs '{DISK}'; ln -s "$PWD/{DISK}" {DATA}
+for place in /etc /usr/local; do
+  mkdir -p upper$place work$place
+  mount -t overlay overlay -o lowerdir=$place,upperdir=upper$place,workdir=work$place $place
+done
+mkdir -p /run/systemd/system /etc/systemd/system
+chmod +x systemctl
+ip link add uplink up type bridge; ip addr add 198.51.100.1/24 dev uplink
+iptables -P FORWARD DROP; iptables -A INPUT -p udp -j DROP; iptables -A INPUT -i uplink -p tcp -j DROP
+"""
 
 
-def prepare():
-    disk.mkdir()
-    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", disk], check=True)
-    data.symlink_to(disk)
-    for place in ("/etc", "/usr/local"):
-        upper, work = home / place.strip("/").replace("/", "-"), home / (place.strip("/").replace("/", "-") + "-work")
-        upper.mkdir()
-        work.mkdir()
-        subprocess.run(
-            ["mount", "-t", "overlay", "overlay", "-o", f"lowerdir={place},upperdir={upper},workdir={work}", place],
-            check=True,
-        )
-    os.makedirs("/run/systemd", exist_ok=True)
-    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run/systemd"], check=True)
-    os.makedirs("/run/systemd/system")
-    os.makedirs("/etc/systemd/system", exist_ok=True)
-    program = home / "bin" / "systemctl"
-    program.parent.mkdir()
-    program.write_text(systemctl(home))
-    program.chmod(0o755)
-    os.environ["PATH"] = f"{program.parent}:{os.environ['PATH']}"
-
-
-def skiff(program, *args, ok=True, **environment):
-    done = subprocess.run(
-        [program, *args], env=dict(os.environ, **environment), capture_output=True, text=True, timeout=120
-    )
-    assert not ok or done.returncode == 0, done.stdout + done.stderr
-    return done
+@pytest.fixture(scope="module", autouse=True)
+def home():
+    home = sandbox.directory()
+    os.chdir(home)
+    os.environ["PATH"] = f"{home}:{os.environ['PATH']}"
+    (home / "systemctl").write_text(systemctl(home))
+    sh(PREPARE)
+    sandbox.logs.append(home / "log")
+    for directory in DATA, DISK:
+        sandbox.remove_cgroup_later(group_name(state_dir(home / directory)))
+    return home
 
 
 def twice_at_once(*command):
     """Returns a run that has succeeded. The other may fail with a message."""
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        done, other = sorted(pool.map(lambda _: skiff(*command, ok=False), range(2)), key=lambda run: run.returncode)
+        done, other = sorted(pool.map(lambda _: run(*command, ok=False), range(2)), key=lambda done: done.returncode)
     assert done.returncode == 0 and (other.returncode == 0 or "skiff" in other.stderr), f"{done} {other}"
     return done
 
 
-def kubectl(*args, **more):
-    return subprocess.run(
-        [str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(data / "kubeconfig"), *args],
-        capture_output=True,
-        text=True,
-        timeout=60,
-        **more,
-    )
+def killed_at(call, *command, number=1):
+    """Runs a command until it makes a system call for the `number`-th time."""
+    return run("strace", "-o", "/dev/null", f"--trace={call}", f"--inject={call}:signal=KILL:when={number}", *command, ok=False)
 
 
-class TestCluster:
-    def tail(self, lines=40):
-        log = home / "log"
-        return "\n".join(log.read_text(errors="replace").splitlines()[-lines:]) if log.exists() else ""
-
-    def remove(self):
-        subprocess.run(["systemctl", "disable"], capture_output=True)
-        for place in ("/etc", "/usr/local", "/run/systemd", disk):
-            subprocess.run(["umount", "-l", place], capture_output=True)
-        shutil.rmtree(home, ignore_errors=True)
+def settings():
+    return text_of("/etc/skiff.yaml").replace('"', "")
 
 
-def it_runs_as_a_service():
-    prepare()
-    subprocess.run(["iptables", "-P", "FORWARD", "DROP"], check=True)
-    subprocess.run(["iptables", "-A", "INPUT", "-p", "udp", "-j", "DROP"], check=True)
-    subprocess.run(
-        "ip link add uplink type bridge && ip addr add 198.51.100.1/24 dev uplink && ip link set uplink up"
-        " && iptables -A INPUT -i uplink -p tcp -j DROP",
-        shell=True,
-        check=True,
-    )
-    done = skiff(
-        SKIFF,
-        "install",
-        "--",
-        "--data-dir",
-        os.path.relpath(data),
-        "--node-name",
-        "box",
-        "--https-port",
-        "7443",
-        https_proxy=PROXY,
-    )
-    assert "run: iptables -I INPUT -s 10.42.0.0/16 -j ACCEPT" in done.stdout
-    assert ("run: iptables -I INPUT -p tcp --dport 7443 -j ACCEPT && iptables -I INPUT -p tcp --dport 10250 -j ACCEPT\n"
-        in done.stdout)
-    wait_for("the FORWARD rules", lambda: "skiff" in subprocess.check_output(["iptables", "-S"], text=True))
-    assert "skiff is running under systemd" in done.stdout
-    assert "https-port: 7443" in pathlib.Path("/etc/skiff.yaml").read_text().replace('"', ""), "the settings are kept"
-    assert f'RequiresMountsFor="{disk}"' in harness.text_of(UNIT)
-    assert " Ready " in kubectl("get", "nodes", "--no-headers").stdout, "skiff install did not wait for the node"
-    for command in (["status"], ["kubectl", "get", "nodes"]):  # they find the data directory in the settings
-        skiff(SKIFF, *command, HOME=str(home), KUBECONFIG="")
-    kubectl("create", "deployment", "web", "--image=skiff/demo")
-    wait_for("a pod", lambda: "1/1" in kubectl("get", "pods", "--no-headers").stdout)
+def checksum(path):
+    return zlib.crc32(pathlib.Path(path).read_bytes())
 
 
 def another_version(name):
-    path = home / name
-    path.write_bytes(pathlib.Path("/usr/local/bin/skiff").read_bytes() + name.encode())
-    path.chmod(0o755)
-    return str(path)
+    sh(f"cp {INSTALLED} {name} && printf {name} >> {name}")
+    return os.path.abspath(name)
 
 
-def running():
-    """Which container the pod has, how often it was started again, and whether it is ready."""
-    return kubectl(
-        "get",
-        "pods",
-        "-o",
-        "jsonpath={range .items[*].status.containerStatuses[*]}" "{.containerID} {.restartCount} {.ready};{end}",
-    ).stdout
+def container(api):
+    """Returns the ID of the pod's container, which must be ready and the first."""
+    (status,) = api.wait_list("pod")[0]["status"]["containerStatuses"]
+    assert status["ready"] and status["restartCount"] == 0
+    return status["containerID"]
 
 
-def an_upgrade_keeps_pods():
-    before, pod = pathlib.Path("/usr/local/bin/skiff").read_bytes(), running()
-    done = twice_at_once(another_version("newer"), "install")
-    assert "skiff is running" in done.stdout
-    assert pathlib.Path("/usr/local/bin/skiff.previous").read_bytes() == before, "the version before is kept"
-    assert pod.endswith(" 0 true;") and running() == pod, "the pod went on"
-    saved = subprocess.check_output('. /etc/skiff.env; echo "$HTTPS_PROXY"', shell=True, text=True).strip()
-    assert saved == PROXY and os.stat("/etc/skiff.env").st_mode & 0o077 == 0, "the proxy is kept, privately"
+@pytest.fixture(scope="module")
+def installed():
+    """The output of the first installation."""
+    flags = "--data-dir", DATA, "--node-name", "box", "--https-port", "7443"
+    output = run("env", f"https_proxy={PROXY}", SKIFF, "install", "--", *flags).stdout
+    assert is_ready(Api.from_kubeconfig(DATA / "kubeconfig").get("node", "box")), "it did not wait for the node"
+    return output
 
 
-def a_repeated_upgrade_keeps_the_previous_release():
-    """Also if it is rolled back, here because the service does not start."""
-    shutil.copy(home / "newer", home / "broken")
-    assert skiff(home / "newer", "install", "--", "--https-port", "7444", ok=False).returncode == 1, "it has started"
-    assert filecmp.cmp(home / "newer", "/usr/local/bin/skiff"), "the rollback has changed the binary"
-    assert "7444" not in harness.text_of("/etc/skiff.yaml"), "the settings were not rolled back"
-    (home / "broken").unlink()
-    skiff(home / "newer", "install")
-    assert not filecmp.cmp(home / "newer", "/usr/local/bin/skiff.previous"), "the previous release is lost"
+@pytest.fixture(scope="module")
+def api(installed):
+    """The service has been upgraded to "newer" while a pod ran."""
+    api = Api.from_kubeconfig(DATA / "kubeconfig")
+    api.create(deployment("web"), manifest("ConfigMap", "kept", data={"a": "b"}))
+    api.wait_rollout("deployment", "web")
+    before = container(api)
+    assert "skiff is running" in twice_at_once(another_version("newer"), "install").stdout
+    assert container(api) == before
+    return api
 
 
-def failed_upgrades_roll_back():
-    """One cannot be started at all, the other runs and never becomes ready."""
-    before, pod = pathlib.Path("/usr/local/bin/skiff").read_bytes(), running()
-    kubectl("create", "configmap", "kept", "--from-literal=a=b")
-    for version in ("broken", "silent"):
-        done = skiff(another_version(version), "install", "--", "--https-port", "7444", ok=False)
-        assert "7444" not in harness.text_of("/etc/skiff.yaml"), "the settings were not rolled back"
-        assert done.returncode == 1 and "rolled back to the previous version" in done.stderr, done.stdout + done.stderr
-        assert pathlib.Path("/usr/local/bin/skiff").read_bytes() == before, "the version before is back"
-        assert filecmp.cmp(SKIFF, "/usr/local/bin/skiff.previous"), "the previous release is lost"
-        assert kubectl("get", "configmap", "kept", "-o", "jsonpath={.data.a}").stdout == "b", "the state"
-        wait_for("the same pod", lambda: running() == pod)
+def check_is_at_newer(api):
+    assert checksum(INSTALLED) == checksum("newer") and checksum(PREVIOUS) == checksum(SKIFF)
+    assert "7444" not in settings()
+    assert api.wait("configmap", "kept")["data"] == {"a": "b"}
+    assert '"verb":"created"' in api.text("/skiff/v1/history?resource=configmaps&namespace=default")
 
 
-def interrupted_upgrades_roll_back_at_the_next_start():
-    """strace kills the installer at each of its renames in turn, those of its own rollback included."""
-    before, pod, broken = pathlib.Path("/usr/local/bin/skiff").read_bytes(), running(), another_version("broken")
-    for renames in itertools.count(1):
-        done = skiff(
-            "strace",
-            "-o",
-            "/dev/null",
-            "-e",
-            "trace=rename",
-            "-e",
-            f"inject=rename:signal=KILL:when={renames}",
-            broken,
-            "install",
-            "--",
-            "--https-port",
-            "7444",
-            ok=False,
-        )
-        if done.returncode == 1:
-            assert renames > 8, f"only {renames} renames: {done.stderr}"
-            break
-        subprocess.run(["systemctl", "restart", "skiff"])
-        assert pathlib.Path("/usr/local/bin/skiff").read_bytes() == before, f"killed at rename {renames}: the broken version stays"
-        assert "7444" not in harness.text_of("/etc/skiff.yaml"), f"killed at rename {renames}: the new settings stay"
-        assert filecmp.cmp(SKIFF, "/usr/local/bin/skiff.previous"), f"killed at rename {renames}: previous is lost"
-        wait_for(f"the state after rename {renames}", lambda: kubectl("get", "configmap", "kept").returncode == 0)
-    wait_for("the same pod", lambda: running() == pod)
-
-
-def upgrade_and_kill_the_installer(version):
-    skiff(
-        "strace",
-        "-o",
-        "/dev/null",
-        "-e",
-        "trace=connect",
-        "-e",
-        "inject=connect:signal=KILL",
-        another_version(version),
-        "install",
-        ok=False,
-    )
-    wait_for("the confirmation", (data / "before-upgrade/confirmed").exists)
-
-
-def a_rollback_expires_the_revisions_of_the_new_version():
-    def watch(revision):
-        return kubectl("get", "--raw", f"/api/v1/configmaps?watch=1&timeoutSeconds=1&resourceVersion={revision}").stdout
-
-    history = kubectl("get", "--raw", "/skiff/v1/history?resource=configmaps&namespace=default").stdout
-    assert '"verb":"created"' in history, "rollbacks of versions that wrote nothing have dropped the history"
-    upgrade_and_kill_the_installer("serving")
-    lost = int(kubectl("create", "configmap", "lost", "-o", "jsonpath={.metadata.resourceVersion}").stdout)
-    (data / "before-upgrade/confirmed").rename(data / "before-upgrade/pending")  # the first step of a rollback
-    for _ in range(2):
-        subprocess.run(["systemctl", "restart", "skiff"], check=True)
-        wait_for("the rollback", lambda: "NotFound" in kubectl("get", "configmap", "lost").stderr)
-        assert '"code":410' in watch(lost), "a watch resumes from a revision that was rolled back"
-
-
-def an_upgrade_that_has_started_is_kept_without_its_installer():
-    upgrade_and_kill_the_installer("newest")
-    kubectl("create", "configmap", "later")
-    subprocess.run(["systemctl", "restart", "skiff"], check=True)
-    wait_for("the later write", lambda: kubectl("get", "configmap", "later").returncode == 0)
-    assert pathlib.Path("/usr/local/bin/skiff").read_bytes().endswith(b"newest"), "the upgrade was rolled back"
-
-
-def nothing_is_left():
-    volume = home / "network volume"
+def check_uninstall_leaves_nothing(home):
+    volume, state = home / "network volume", state_dir(home / DATA)
     (volume / "precious").mkdir(parents=True)
-    for place in ("kubelet/plugins/driver/staged volume", "storage"):
-        (data / place).mkdir(parents=True, exist_ok=True)
-        subprocess.run(["mount", "--bind", volume, data / place], check=True)
-    skiff("/usr/local/bin/skiff", "uninstall", "--yes")
-    assert (volume / "precious").exists(), "the files of a mounted volume were deleted"
-    assert os.path.ismount(disk) and not any(disk.iterdir()), "the disk was unmounted, or not emptied"
-    assert data.is_symlink(), "the administrator's symlink was removed"
-    for path in (
-        "/usr/local/bin/skiff",
-        "/etc/skiff.yaml",
-        "/etc/skiff.env",
-        "/etc/systemd/system/skiff.service",
-        "/etc/skiff.installed",
-        harness.state_dir(data),
-    ):
-        assert not os.path.exists(path), path
-    assert not list(pathlib.Path("/usr/local/bin").glob("skiff.*")), "other binaries"
-    left = subprocess.run(["ip", "-o", "link"], capture_output=True, text=True).stdout
-    assert "skiff" not in left and "skf" not in left, left
-    assert "skiff" not in subprocess.run(["nft", "list", "tables"], capture_output=True, text=True).stdout, "rules"
-    assert "skiff" not in subprocess.check_output(["iptables", "-S"], text=True), "iptables rules"
-    assert "disk/" not in "".join(line for line in open("/proc/self/mountinfo") if str(home) in line), "mounts"
-    assert not harness.count_groups(harness.group_name(harness.state_dir(data))), "cgroups"
-    left = subprocess.run(["pgrep", "-f", str(data)], capture_output=True, text=True).stdout
-    assert not left, f"processes {left}"
+    for place in DATA / "kubelet/plugins/driver/staged volume", DATA / "storage":
+        place.mkdir(parents=True, exist_ok=True)
+        run("mount", "--bind", volume, place)
+    run(INSTALLED, "uninstall", "--yes")
+    assert (volume / "precious").exists()
+    assert os.path.ismount(DISK) and not os.listdir(DISK) and DATA.is_symlink()
+    for path in INSTALLED, UNIT, "/etc/skiff.yaml", "/etc/skiff.env", "/etc/skiff.installed", state:
+        assert not os.path.exists(path)
+    assert not list(pathlib.Path("/usr/local/bin").glob("skiff.*"))
+    assert "skiff" not in sh("ip -o link && nft list tables && iptables -S") and "skf" not in sh("ip -o link")
+    assert not [line for line in text_of("/proc/self/mountinfo").splitlines() if str(home) in line and "disk/" in line]
+    assert not count_groups(group_name(state))
+    assert not run("pgrep", "-f", home / DATA, ok=False).stdout
 
 
-def an_upgrade_keeps_an_agent_an_agent():
-    (home / "token").write_text("chosen-for-the-agents")
-    done = skiff(
-        SKIFF,
-        "install",
-        "--agent",
-        "--",
-        "--data-dir",
-        str(disk),
-        "--server",
-        "https://127.0.0.1:1",
-        "--token-file",
-        os.path.relpath(home / "token"),
-        "--pod-network",
-        "wireguard",
-    )
-    assert "has not joined" in done.stdout and "-p udp --dport 51820 -j ACCEPT" in done.stdout, done.stdout
-    assert f"token-file: {home}/token" in harness.text_of("/etc/skiff.yaml").replace('"', ""), harness.text_of("/etc/skiff.yaml")
-    skiff(another_version("agent"), "install")
-    assert "skiff agent" in harness.text_of(UNIT)
+def test_it_runs_as_a_service(home, installed):
+    assert "skiff is running under systemd" in installed
+    assert "https-port: 7443" in settings()
+    assert f'RequiresMountsFor="{home / DISK}"' in text_of(UNIT)
+    for line in "status", "kubectl get nodes":  # they find the data directory in the settings
+        run("env", f"HOME={home}", "KUBECONFIG=", SKIFF, *line.split(), cwd="/")
 
 
-def no_server_is_installed_on_the_data_of_an_agent():
-    uninstall = SKIFF, "uninstall", "--keep-data", "--data-dir", disk
-    killed = skiff("strace", "-o", "/dev/null", "--inject=/^unlink:signal=KILL:when=2", *uninstall, ok=False)
-    assert killed.returncode < 0, killed
-    twice_at_once(*uninstall)
-    (disk / "agent.json").write_text("{}")  # as after a join
-    done = skiff(SKIFF, "install", "--", "--data-dir", disk, ok=False)
-    assert "add --agent" in done.stderr and not os.path.exists(UNIT), done.stdout + done.stderr
+def test_it_says_how_to_open_the_firewall(installed):
+    assert "run: iptables -I INPUT -s 10.42.0.0/16 -j ACCEPT" in installed
+    rules = " && ".join(f"iptables -I INPUT -p tcp --dport {port} -j ACCEPT" for port in (7443, 10250))
+    assert f"run: {rules}\n" in installed
+    wait_for("the FORWARD rules", lambda: "skiff" in sh("iptables -S"))
 
 
-def an_agent_is_installed_with_a_kubeconfig():
-    skiff(SKIFF, "uninstall", "--yes", "--data-dir", disk)
-    x509.openssl("req", "-x509", *x509.NEW_KEY, "-keyout", home / "ca.key", "-out", home / "ca.crt", "-subj", "/CN=ca")
-    (home / "join.conf").write_text(kubeconfig("127.0.0.1", home / "ca.crt", token="abcdef.0123456789abcdef"))
-    flags = "--data-dir", str(disk), "--kubeconfig", os.path.relpath(home / "join.conf")
-    assert "has not joined" in skiff(SKIFF, "install", "--agent", "--", *flags).stdout, "it claims to have joined"
-    assert f"kubeconfig: {home}/join.conf" in harness.text_of("/etc/skiff.yaml").replace('"', ""), "a relative path"
+def test_an_upgrade_keeps_the_previous_release_and_the_proxy(api):
+    check_is_at_newer(api)
+    assert sh('. /etc/skiff.env; echo "$HTTPS_PROXY"').strip() == PROXY
+    assert os.stat("/etc/skiff.env").st_mode & 0o077 == 0
 
 
-STEPS = [
-    it_runs_as_a_service,
-    an_upgrade_keeps_pods,
-    a_repeated_upgrade_keeps_the_previous_release,
-    failed_upgrades_roll_back,
-    interrupted_upgrades_roll_back_at_the_next_start,
-    a_rollback_expires_the_revisions_of_the_new_version,
-    an_upgrade_that_has_started_is_kept_without_its_installer,
-    nothing_is_left,
-    an_upgrade_keeps_an_agent_an_agent,
-    no_server_is_installed_on_the_data_of_an_agent,
-    an_agent_is_installed_with_a_kubeconfig,
-]
-sys.exit(harness.run_steps("install", STEPS, TestCluster()))
+@pytest.mark.full
+def test_a_repeated_upgrade_keeps_the_previous_release(api):
+    """Also if it is rolled back, here because the service does not start."""
+    shutil.copy("newer", "broken")
+    assert run("./newer", "install", "--", "--https-port", "7444", ok=False).returncode == 1
+    assert checksum(INSTALLED) == checksum("newer") and "7444" not in settings()
+    os.unlink("broken")
+    run("./newer", "install")
+    check_is_at_newer(api)
+
+
+@pytest.mark.parametrize("version", ["broken", pytest.param("silent", marks=pytest.mark.full)])
+def test_a_failed_upgrade_is_rolled_back(api, version):
+    """One cannot be started at all, the other runs and never becomes ready."""
+    before = container(api)
+    done = run(another_version(version), "install", "--", "--https-port", "7444", ok=False)
+    assert done.returncode == 1 and "rolled back to the previous version" in done.stderr
+    api.get("configmap", "kept")  # the installer has waited for the server
+    check_is_at_newer(api)
+    assert container(api) == before
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_an_interrupted_upgrade_is_rolled_back_at_the_next_start(home, api):
+    """strace kills the installer at each of its renames in turn, those of its own rollback included."""
+    before, broken = container(api), another_version("broken")
+    for renames in itertools.count(1):
+        if killed_at("rename", broken, "install", "--", "--https-port", "7444", number=renames).returncode == 1:
+            break
+        print("killed at rename", renames)
+        sh("systemctl restart skiff")
+        check_is_at_newer(api)
+    assert renames > 8
+    check_is_at_newer(api)
+    assert container(api) == before
+    check_uninstall_leaves_nothing(home)
+
+
+def upgrade_and_kill_the_installer(api, version):
+    killed_at("connect", another_version(version), "install")
+    wait_for("the confirmation", (DATA / "before-upgrade/confirmed").exists)
+    api.wait("configmap", "kept")
+
+
+def check_an_upgrade_is_kept_without_its_installer(api):
+    upgrade_and_kill_the_installer(api, "newest")
+    api.create(manifest("ConfigMap", "later"))
+    sh("systemctl restart skiff")
+    api.wait("configmap", "later")
+    assert checksum(INSTALLED) == checksum("newest")
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_a_rollback_expires_the_revisions_of_the_new_version(home, api):
+    upgrade_and_kill_the_installer(api, "serving")
+    lost = api.create(manifest("ConfigMap", "lost"))["metadata"]["resourceVersion"]
+    (DATA / "before-upgrade/confirmed").rename(DATA / "before-upgrade/pending")  # the first step of a rollback
+    for _ in range(2):
+        sh("systemctl restart skiff")
+        api.wait_gone("configmap", "lost")
+        assert '"code":410' in api.text(f"/api/v1/configmaps?watch=1&timeoutSeconds=1&resourceVersion={lost}")
+    check_an_upgrade_is_kept_without_its_installer(api)
+    check_uninstall_leaves_nothing(home)
+
+
+@pytest.mark.isolated
+def test_uninstall_keeps_mounted_volumes_and_leaves_nothing_else(home, api):
+    check_uninstall_leaves_nothing(home)
+
+
+@pytest.mark.full  # the installer waits for a join that never happens
+class TestAgent:
+    def test_it_stays_an_agent_through_an_upgrade_and_a_reinstallation(self, home):
+        (home / "token").write_text("chosen-for-the-agents")
+        data = "--data-dir", home / DISK
+        flags = "--server https://127.0.0.1:1 --token-file token --pod-network wireguard".split()
+        output = run(SKIFF, "install", "--agent", "--", *data, *flags).stdout
+        assert "has not joined" in output and "-p udp --dport 51820 -j ACCEPT" in output
+        assert f"token-file: {home}/token" in settings()
+        run(another_version("agent"), "install")
+        assert "skiff agent" in text_of(UNIT)
+
+        assert killed_at("/^unlink", SKIFF, "uninstall", "--keep-data", *data, number=2).returncode < 0
+        twice_at_once(SKIFF, "uninstall", "--keep-data", *data)
+        (DISK / "agent.json").write_text("{}")  # as after a join
+        assert "add --agent" in run(SKIFF, "install", "--", *data, ok=False).stderr and not os.path.exists(UNIT)
+        run(SKIFF, "uninstall", "--yes", *data)
+
+    def test_it_is_installed_with_a_kubeconfig(self, home):
+        x509.openssl("req", "-x509", *x509.NEW_KEY, "-keyout", "ca.key", "-out", "ca.crt", "-subj", "/CN=ca")
+        (home / "join.conf").write_text(kubeconfig("127.0.0.1", home / "ca.crt", token="abcdef.0123456789abcdef"))
+        done = run(SKIFF, "install", "--agent", "--", "--data-dir", home / DISK, "--kubeconfig", "join.conf")
+        assert "has not joined" in done.stdout and f"kubeconfig: {home}/join.conf" in settings()
+        run(SKIFF, "uninstall", "--yes")

@@ -1,27 +1,36 @@
 """The output of ./dev package is reproducible and readable by dpkg, names the libraries that were linked, and is refused while
 one of them has an update."""
 import json
-import os
 import pathlib
 import re
 import shutil
-import subprocess
-import sys
-import tempfile
 
-import harness
+import pytest
+
+import libraries
 import releases
-from harness import ROOT, check
+import sandbox
+import sysroot
+from common import ROOT, SKIFF, run
 
-sys.path.insert(0, str(ROOT / "packaging"))
-import libraries  # noqa: E402
-import sysroot  # noqa: E402
-
-SKIFF = os.environ.get("SKIFF", str(ROOT / "build" / "skiff"))
+pytestmark = pytest.mark.release_build
 
 
 def output(*command):
-    return subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    return run(*command).stdout
+
+
+@pytest.fixture(scope="module", autouse=True)
+def dpkg():
+    if shutil.which("dpkg-deb") is None:
+        pytest.skip("needs dpkg-deb")
+
+
+@pytest.fixture(scope="module")
+def release():
+    directory = sandbox.directory() / "release"
+    releases.package(SKIFF, directory)
+    return directory
 
 
 def linked():
@@ -32,22 +41,28 @@ def components(directory):
     return {part["name"]: part for part in json.loads(next(directory.glob("*.spdx.json")).read_text())["packages"]}
 
 
-def two_runs_make_the_same_packages():
-    assert releases.package(SKIFF, home / "one") == releases.package(SKIFF, home / "two"), "the packages differ"
-    output("dpkg-deb", "-x", next(home.glob("one/*.deb")), home / "root")
-    assert output(home / "root/usr/bin/skiff", "version").startswith("skiff v1."), "the binary does not run"
-    service = (home / "root/lib/systemd/system/skiff.service").read_text()
+@pytest.mark.full
+def test_two_runs_make_the_same_packages(release, tmp_path):
+    releases.package(SKIFF, tmp_path / "again")
+    run("diff", "--recursive", "--brief", release, tmp_path / "again")
+
+
+@pytest.mark.full
+def test_the_debian_package_has_the_binary_a_service_and_settings(release, tmp_path):
+    run("dpkg-deb", "-x", next(release.glob("*.deb")), tmp_path)
+    assert output(tmp_path / "usr/bin/skiff", "version").startswith("skiff v1.")
+    service = (tmp_path / "lib/systemd/system/skiff.service").read_text()
     assert "ExecStart=/usr/lib/skiff/skiff server --config /etc/skiff.yaml" in service
-    assert (home / "root/etc/skiff.yaml").exists(), "no configuration file"
+    assert (tmp_path / "etc/skiff.yaml").exists()
 
 
-def the_binary_does_not_contain_the_checkouts_path():
-    binary = pathlib.Path(SKIFF).read_bytes()
-    for folder in ("src/base", "include/skiff", "build/generated", "build/unity"):
-        assert not re.search(b"\0" + re.escape(bytes(ROOT / folder)), binary), f"the binary contains {ROOT / folder}"
+@pytest.mark.parametrize("folder", ["src/base", "include/skiff", "build/generated", "build/unity"])
+def test_the_binary_does_not_contain_the_checkouts_path(folder):
+    count = pathlib.Path(SKIFF).read_bytes().count(b"\0" + bytes(ROOT / folder))
+    assert count == 0
 
 
-def the_versions_are_those_of_the_linked_code():
+def test_the_versions_are_those_of_the_linked_code():
     """OpenSSL and SQLite also carry their own versions."""
     binary, listed = pathlib.Path(SKIFF).read_bytes(), linked()
     for name in ("libssl-dev", "libsqlite3-dev"):
@@ -58,8 +73,9 @@ def the_versions_are_those_of_the_linked_code():
     assert output(SKIFF, "version", "--short").count("\n") == 1, "--short lists the libraries"
 
 
-def every_component_has_a_package_url():
-    parts = components(home / "one")
+@pytest.mark.full
+def test_every_component_has_a_package_url(release):
+    parts = components(release)
     assert parts.pop("debian")["primaryPackagePurpose"] == "OPERATING-SYSTEM", "no distribution"
     urls = {name: part["externalRefs"][0]["referenceLocator"] for name, part in parts.items()}
     sources = {library["source"] for library in linked().values()}
@@ -69,27 +85,28 @@ def every_component_has_a_package_url():
     assert urls["@xterm/xterm"].startswith("pkg:npm/%40xterm/xterm@"), urls["@xterm/xterm"]
 
 
-def a_cross_build_lists_its_own_libraries():
+@pytest.mark.full
+def test_a_cross_build_lists_its_own_libraries(tmp_path):
     """The host's binary, with another architecture in its ELF header and another OpenSSL in its list."""
-    (home / "sysroot").mkdir()
-    (home / "sysroot/packages").write_text("libssl-dev 9.9-arm arm64 openssl 9.9-arm\n")
-    listed = json.dumps(libraries.installed("c++", home / "sysroot", False)).encode()
+    (tmp_path / "sysroot").mkdir()
+    (tmp_path / "sysroot/packages").write_text("libssl-dev 9.9-arm arm64 openssl 9.9-arm\n")
+    listed = json.dumps(libraries.installed("c++", tmp_path / "sysroot", False)).encode()
     binary = bytearray(pathlib.Path(SKIFF).read_bytes())
     own = json.dumps(libraries.embedded(binary)).encode()
     binary = binary.replace(own, listed.ljust(len(own), b"\0"))
     binary[18:20] = (183).to_bytes(2, "little")
-    (home / "skiff-arm64").write_bytes(binary)
-    shutil.copy(SKIFF + ".debug", home / "skiff-arm64.debug")
-    releases.package(home / "skiff-arm64", home / "arm")
-    fields = output("dpkg-deb", "-f", next(home.glob("arm/skiff_*_arm64.deb")), "Architecture")
+    (tmp_path / "skiff-arm64").write_bytes(binary)
+    shutil.copy(SKIFF + ".debug", tmp_path / "skiff-arm64.debug")
+    releases.package(tmp_path / "skiff-arm64", tmp_path / "arm")
+    fields = output("dpkg-deb", "-f", next(tmp_path.glob("arm/skiff_*_arm64.deb")), "Architecture")
     assert fields == "arm64\n"
-    parts = components(home / "arm")
+    parts = components(tmp_path / "arm")
     assert parts["openssl"]["versionInfo"] == "9.9-arm" and "sqlite3" not in parts, parts
 
 
 def package_with_archive(suites):
     """Packages with apt reading a local archive, whose suites (suffix -> package -> version) offer only these packages."""
-    archive = pathlib.Path(tempfile.mkdtemp(dir=home))
+    archive = sandbox.directory()
     architecture, sources = output("dpkg", "--print-architecture").strip(), ""
     for suffix, offers in suites.items():
         suite = sysroot.release() + suffix
@@ -108,12 +125,13 @@ def package_with_archive(suites):
         )
     (archive / "sources.list").write_text(sources)
     (archive / "apt.conf").write_text(f'Dir::Etc::sourcelist "{archive}/sources.list"; Dir::Etc::sourceparts "-";\n')
-    done = releases.make(SKIFF, archive / "release", APT_CONFIG=str(archive / "apt.conf"))
+    done = releases.make(SKIFF, archive / "release", ok=False, APT_CONFIG=str(archive / "apt.conf"))
     assert (done.returncode == 0) == (archive / "release").exists(), f"{done.returncode}: {done.stderr}"
     return done
 
 
-def pending_updates_stop_a_release():
+@pytest.mark.full
+def test_pending_updates_stop_a_release():
     current = {name: each["version"] for name, each in linked().items()}
     fixed = {"libssl-dev": current["libssl-dev"] + "+fix1"}
     older = {"libssl-dev": "1.0-1"}
@@ -131,12 +149,11 @@ def pending_updates_stop_a_release():
         assert done.returncode == 1 and message in done.stderr, f"expected {message}: {done.stderr}"
 
 
-def every_library_is_known():
+def test_every_library_is_known():
     """A library that third_party/packages.txt omits would be missing from the list, and from the cross build."""
     cache = ROOT / "build" / "CMakeCache.txt"
     if not cache.exists():
-        harness.skip_case("build/ was not made by cmake")
-        return
+        pytest.skip("build/ was not made by cmake")
     archives = re.findall(r"^SKIFF_LIB_\w+:FILEPATH=.*/(\S+)$", cache.read_text(), re.MULTILINE)
     assert "libssl.a" in archives
     owners = output("dpkg-query", "-S", *(f"*/{name}" for name in archives)).splitlines()
@@ -144,26 +161,3 @@ def every_library_is_known():
     for name in archives:
         packages = {line.partition(":")[0] for line in owners if line.endswith("/" + name)}
         assert packages & known, f"{name} is in {packages}: add its package to third_party/packages.txt"
-
-
-class Files:
-    def tail(self, lines):
-        return ""
-
-    def remove(self):
-        shutil.rmtree(home)
-
-
-if shutil.which("dpkg-deb") is None:
-    harness.skip("needs dpkg-deb")
-home = pathlib.Path(tempfile.mkdtemp(prefix="skiff-package-"))
-STEPS = [
-    two_runs_make_the_same_packages,
-    the_binary_does_not_contain_the_checkouts_path,
-    the_versions_are_those_of_the_linked_code,
-    every_component_has_a_package_url,
-    a_cross_build_lists_its_own_libraries,
-    pending_updates_stop_a_release,
-    every_library_is_known,
-]
-sys.exit(harness.run_steps("package", STEPS, Files()))
