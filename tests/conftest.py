@@ -20,6 +20,8 @@ def pytest_addoption(parser):
     parser.addoption("--rlimit", action="store_true", help="e2e.memory_limit: use RLIMIT_DATA instead of a cgroup")
     parser.addoption("--record", action="store_true", help="write the recordings that a test compares with")
     parser.addoption("--upgrade-controller", metavar="DIR", help="for e2e.fleet_upgrade: the built controller")
+    parser.addoption("--views", metavar="FILE", help="e2e.container_parity: another recording of container_diff.py")
+    parser.addoption("--image-seeds", default="1,8", metavar="FIRST,COUNT", help="e2e.image_parity: images to generate")
     parser.addoption("--reverse", action="store_true", help="run each module backwards, to find dependent tests")
     parser.addoption("--raft", type=int, default=0, metavar="N", help="e2e.linearizability: N random faults with Raft")
     parser.addoption("--etcd", type=int, default=0, metavar="N", help="e2e.linearizability: N random faults with etcd")

@@ -11,7 +11,7 @@ import re
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e" / "lib"))
-import harness
+import sandbox
 from inflate import Inflater
 
 AIM_SECONDS = 0.1
@@ -23,8 +23,7 @@ parser.add_argument("--every-kind", action="store_true", help="repeat shared typ
 parser.add_argument("--types", default="array,object,string,integer,number", help="the OpenAPI types to inflate")
 parser.add_argument("--verbose", action="store_true", help="print every field")
 options = parser.parse_args()
-harness.fetch_kubectl()
-harness.enter_namespace()
+sandbox.enter()
 results = {}  # the lowest measurement of each case, and its status
 failures = []
 
@@ -55,20 +54,18 @@ def repeat_longest(cases):
                 f"longest turn of the first pass: {results[name][0] * 1000:.0f} ms ({name}); repeating the longest",
                 flush=True,
             )
-            inflater.replace_cluster()
+            inflater.replace_server()
         repeated.add(name)
         inflater.run([cases[name]], report)
 
 
 inflater = Inflater()
-try:
-    chosen = {case.name: case for case in inflater.cases(options.every_kind) if selected(case)}
-    if not chosen:
-        sys.exit(f"no field matches {options.regex}")
-    inflater.run(chosen.values(), report)
-    repeat_longest(chosen)
-finally:
-    inflater.cluster.remove()
+chosen = {case.name: case for case in inflater.cases(options.every_kind) if selected(case)}
+if not chosen:
+    sys.exit(f"no field matches {options.regex}")
+inflater.run(chosen.values(), report)
+repeat_longest(chosen)
+inflater.server.stop()
 print(
     f"{len(results)} fields: {sum(status in (200, 201) for _, status in results.values())} accepted, {len(failures)} failures, "
     f"{sum(seconds > AIM_SECONDS for seconds, _ in results.values())} stalls over {AIM_SECONDS * 1000:.0f} ms"

@@ -1,37 +1,24 @@
 """Ansible's kubernetes.core collection (clients/ansible) creates, scales, patches, applies, reads and deletes."""
 import os
-import subprocess
-import sys
 
-import harness
+import pytest
+
 import languages
-from rest import RestCluster
-
-try:
-    ANSIBLE = languages.ansible()
-except languages.Missing as why:
-    harness.skip(why)
-harness.fetch_kubectl()
-harness.enter_namespace()
-
-cluster = RestCluster()
+from common import run
+from nodes import API_ONLY, Server
 
 
-def playbook():
-    cluster.start()
+@pytest.mark.full
+def test_the_playbook_succeeds(tmp_path):
+    ansible = languages.ansible()
+    server = Server(*API_ONLY).start()
     env = dict(
         os.environ,
-        HOME=str(cluster.data),
-        TMPDIR=str(cluster.data),  # the modules cache discovery there
+        HOME=str(tmp_path),
         LC_ALL="C.UTF-8",
-        K8S_AUTH_KUBECONFIG=str(cluster.kubeconfig),
-        ANSIBLE_COLLECTIONS_PATH=str(ANSIBLE / "collections"),
-        ANSIBLE_REMOTE_TMP=str(cluster.data / "ansible"),
+        K8S_AUTH_KUBECONFIG=str(server.kubeconfig),
+        ANSIBLE_COLLECTIONS_PATH=str(ansible / "collections"),
+        ANSIBLE_REMOTE_TMP=str(tmp_path / "ansible"),
     )
-    command = [ANSIBLE / "bin/ansible-playbook", languages.SOURCES / "ansible/playbook.yaml"]
-    done = subprocess.run(command, env=env, capture_output=True, text=True, timeout=500)
-    assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-1000:]
-    cluster.expect(404, "GET", "/apis/apps/v1/namespaces/default/deployments/web")
-
-
-sys.exit(harness.run_steps("Ansible", [playbook], cluster))
+    run(ansible / "bin/ansible-playbook", languages.SOURCES / "ansible/playbook.yaml", env=env, timeout=500)
+    assert not server.api.find("deployment", "web")

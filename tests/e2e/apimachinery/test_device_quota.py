@@ -1,80 +1,60 @@
 """A quota on an extended resource covers pods and the ResourceClaims of the DeviceClass that provides it."""
-import json
+import pytest
 
-import harness
-from harness import Cluster, busybox_pod, check, wait_for
+from api import ApiError
+from manifests import busybox_pod, manifest, owned_by
+from nodes import Server
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = Cluster(flags=["--disable", "kubelet"])
 EXPLICIT, IMPLICIT = "requests.example.com/gpu", "requests.deviceclass.resource.kubernetes.io/gpu"
 
 
+@pytest.fixture(scope="module")
+def api_server():
+    return Server("--disable", "kubelet").start()
+
+
+@pytest.fixture(scope="module")
+def server(api_server):
+    api_server.api.create(manifest("DeviceClass", "gpu", "resource.k8s.io/v1", spec={"extendedResourceName": "example.com/gpu"}))
+    return api_server
+
+
+@pytest.fixture(autouse=True)
+def full_quota(api):
+    api.create(manifest("ResourceQuota", "q", spec={"hard": {EXPLICIT: 5, IMPLICIT: 9}}), pod("p", 2), claim("a", 3))
+    expect_used(api, 5, 3)
+
+
 def claim(name, count, **metadata):
-    return {
-        "apiVersion": "resource.k8s.io/v1",
-        "kind": "ResourceClaim",
-        "metadata": {"name": name, **metadata},
-        "spec": {"devices": {"requests": [{"name": "r", "exactly": {"deviceClassName": "gpu", "count": count}}]}},
-    }
+    spec = {"devices": {"requests": [{"name": "r", "exactly": {"deviceClassName": "gpu", "count": count}}]}}
+    return manifest("ResourceClaim", name, "resource.k8s.io/v1", metadata, spec=spec)
 
 
 def pod(name, count):
     return busybox_pod(name, container={"resources": {"limits": {"example.com/gpu": count}}})
 
 
-def expect_used(explicit, implicit):
-    wanted = {EXPLICIT: str(explicit), IMPLICIT: str(implicit)}
-    wait_for(f"usage {wanted}", lambda: cluster.json("get", "quota", "q").get("status", {}).get("used") == wanted)
+def expect_used(api, explicit, implicit):
+    api.wait("quota", "q", lambda quota: quota["status"]["used"] == {EXPLICIT: str(explicit), IMPLICIT: str(implicit)})
 
 
-def expect_refused(document):
-    done = cluster.kubectl("create", "-f", "-", stdin=json.dumps(document), ok=False)
-    assert "exceeded quota" in done.stderr, f"{document['metadata']['name']}: {done.stdout}{done.stderr}"
+def expect_refused(api, document):
+    with pytest.raises(ApiError, match="exceeded quota"):
+        api.create(document)
 
 
-def pods_and_claims_share_the_quota():
-    cluster.start()
-    wait_for("the default ServiceAccount", lambda: cluster.json("get", "serviceaccounts")["items"])
-    cluster.apply(
-        {
-            "apiVersion": "resource.k8s.io/v1",
-            "kind": "DeviceClass",
-            "metadata": {"name": "gpu"},
-            "spec": {"extendedResourceName": "example.com/gpu"},
-        },
-        {
-            "apiVersion": "v1",
-            "kind": "ResourceQuota",
-            "metadata": {"name": "q"},
-            "spec": {"hard": {EXPLICIT: 5, IMPLICIT: 9}},
-        },
-        pod("p", 2),
-        claim("a", 3),
-    )
-    expect_used(5, 3)
-    expect_refused(pod("more", 1))
-    expect_refused(claim("more", 1))
+def test_pods_and_claims_share_the_quota(api):
+    expect_refused(api, pod("more", 1))
+    expect_refused(api, claim("more", 1))
 
 
-def the_claim_of_a_pod_counts_once():
-    owner = {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "name": "p",
-        "uid": cluster.json("get", "pod", "p")["metadata"]["uid"],
-        "controller": True,
-    }
-    generated = {"annotations": {"resource.kubernetes.io/extended-resource-claim": "true"}, "ownerReferences": [owner]}
-    expect_refused(claim("too-large", 3, **generated))
-    cluster.apply(claim("generated", 2, **generated))
-    expect_used(5, 5)
-    expect_refused(claim("forged", 1, **generated))
-    cluster.kubectl("delete", "resourceclaim", "a")
-    expect_used(2, 2)
-    cluster.apply(pod("more", 3))
-
-
-raise SystemExit(
-    harness.run_steps("device_quota", [pods_and_claims_share_the_quota, the_claim_of_a_pod_counts_once], cluster)
-)
+def test_the_claim_of_a_pod_counts_once(api):
+    generated = owned_by(api.get("pod", "p"), controller=True)
+    generated["annotations"] = {"resource.kubernetes.io/extended-resource-claim": "true"}
+    expect_refused(api, claim("too-large", 3, **generated))
+    api.create(claim("generated", 2, **generated))
+    expect_used(api, 5, 5)
+    expect_refused(api, claim("forged", 1, **generated))
+    api.delete("resourceclaim", "a")
+    expect_used(api, 2, 2)
+    api.create(pod("more", 3))

@@ -1,11 +1,13 @@
-"""Builds an external program that embeds the control plane against the installed SDK, and runs
-it."""
+"""Builds an external program that embeds the control plane against the installed SDK, and runs it."""
 import re
-import tempfile
+
+import pytest
 
 import sdk
+from common import run
 
-with tempfile.TemporaryDirectory(prefix="skiff-sdk-") as home:
-    output = sdk.run(sdk.build_example("embedded", home)).splitlines()
-    assert len(output) == 6 and all(re.fullmatch(r"web-\S+ runs on sim-[02]", line) for line in output), output
-print("ok")
+
+@pytest.mark.full
+@pytest.mark.release_build
+def test_an_embedded_control_plane_schedules_pods():
+    assert re.fullmatch(r"(web-\S+ runs on sim-[02]\n){6}", run(sdk.build_example("embedded")).stdout)

@@ -5,14 +5,14 @@ With --upstream DIR, the same expectations are checked against that kube-apiserv
 import collections
 import json
 import re
-import shutil
-import subprocess
-import sys
 
-import harness
-from harness import check
-from upstream import UpstreamCluster, cluster_from_arguments
+import pytest
 
+import upstream
+from common import ROOT, run, wait_for
+from nodes import API_ONLY, Server
+
+MINORS = range(34, 38)
 NS = "/namespaces/default/"
 BOX = {"name": "c", "image": "i"}
 EXIT = {"operator": "In", "values": [1]}
@@ -108,220 +108,202 @@ FEATURES = [
     Feature(None, 37, "storage.k8s.io/v1/csidrivers", {}, "preventPodSchedulingIfMissing"),
 ]
 
-# Gates that one write does not show: the method of Test that tells whether each is on, and the version from which it is.
+
+def send(api, method, path, body=None):
+    """Returns the answer without its managedFields, or None if the request is refused as invalid."""
+    path = ("/api/" if path.startswith("v1/") else "/apis/") + path
+    response = api.expect((200, 201, 422), method, path, body)
+    response["metadata"].pop("managedFields", None)
+    return None if response.get("code") == 422 else response
+
+def has(api, feature):
+    response = send(api, 
+        "POST", feature.path + "?dryRun=All", {"metadata": {"name": feature.name}, "spec": feature.spec}
+    )
+    return feature.word in json.dumps(response, sort_keys=True)
+
+def is_strict(api):
+    path = "networking.k8s.io/v1" + NS + "networkpolicies?dryRun=All"
+    return not send(api, "POST", path, {"metadata": {"name": "x"}, "spec": HOST_BITS})
+
+def create(api, path, name, **fields):
+    assert send(api, "POST", path, {"metadata": {"name": name}, **fields}), f"{path} {name} is invalid"
+    return f"{path}/{name}"
+
+def allow_user(api, name, *rules):
+    """`rules` are (verb, group, resource)."""
+    rbac = "rbac.authorization.k8s.io/v1/"
+    rules = [{"verbs": [verb], "apiGroups": [group], "resources": [resource]} for verb, group, resource in rules]
+    create(api, rbac + "clusterroles", name, rules=rules)
+    subjects, role = [{"kind": "User", "name": "user"}], {"kind": "ClusterRole", "name": name}
+    create(api, rbac + "clusterrolebindings", name, subjects=subjects, roleRef=role)
+
+def suspended_job(api, name):
+    template = {"spec": {"restartPolicy": "Never", "containers": [BOX]}}
+    return create(api, "batch/v1" + NS + "jobs", name, spec={"suspend": True, "template": template})
+
+def can_resize_suspended_job(api):
+    spec = {"containers": [{**BOX, "resources": {"limits": {"cpu": "1"}}}]}
+    return bool(send(api, "PATCH", suspended_job(api, "resized"), {"spec": {"template": {"spec": spec}}}))
+
+def can_move_job_that_has_run(api):
+    job = suspended_job(api, "moved")
+    status = {"startTime": "2026-01-01T00:00:00Z", "conditions": [{"type": "Suspended", "status": "True"}]}
+    assert send(api, "PATCH", job + "/status", {"status": status}), "the Job's status"
+    return bool(send(api, "PATCH", job, {"spec": {"template": {"spec": {"nodeSelector": LABELS}}}}))
+
+def bound_pod(api, name):
+    send(api, "POST", "v1/nodes", {"metadata": {"name": name, "labels": {"topology.kubernetes.io/zone": "z"}}})
+    path = create(api, "v1" + NS + "pods", name, spec={"containers": [BOX]})
+    assert send(api, "PATCH", path + "/status", {"status": {"nominatedNodeName": name}}), "the nomination"
+    create(api, path + "/binding", name, target={"kind": "Node", "name": name})
+    return send(api, "GET", path)
+
+def binding_clears_the_nomination(api):
+    return "nominatedNodeName" not in bound_pod(api, "nominated")["status"]
+
+def binding_copies_the_zone(api):
+    return "labels" in bound_pod(api, "zoned")["metadata"]
+
+def can_resize_init_container(api):
+    def spec(cpu):
+        return {"initContainers": [{"name": "init", "image": "i", "resources": {"requests": {"cpu": cpu}}}]}
+
+    path = create(api, "v1" + NS + "pods", "resized", spec={"containers": [BOX], **spec("1")})
+    return bool(send(api, "PATCH", path + "/resize", {"spec": spec("2")}))
+
+def counts_terminating_replicas(api):
+    spec = {"selector": {"matchLabels": LABELS}, "template": TEMPLATE}
+    paths = [create(api, "apps/v1" + NS + kind, "x", spec=spec) for kind in ("deployments", "replicasets")]
+    answers = [send(api, "PATCH", path + "/status", {"status": {"terminatingReplicas": 1}}) for path in paths]
+    [kept] = {"terminatingReplicas" in response["status"] for response in answers}
+    return kept
+
+def can_impersonate_for_one_verb(api):
+    allow_user(api, 
+        "impersonator",
+        ("impersonate:user-info", "authentication.k8s.io", "users"),
+        ("impersonate-on:user-info:list", "", "nodes"),
+        ("list", "", "limitranges"),
+    )
+    wait_for("the role", lambda: api.as_user("user").request("GET", "/api/v1/limitranges").status == 200)
+    headers = {"Impersonate-User": "system:kube-scheduler"}
+    return api.as_user("user").request("GET", "/api/v1/nodes", headers=headers).status == 200
+
+def reserving_needs_a_permission(api):
+    allow_user(api, "reserver", ("*", "resource.k8s.io", "resourceclaims/status"))
+    path = "/apis/" + create(api, "resource.k8s.io/v1" + NS + "resourceclaims", "c", spec={}) + "/status"
+    wait_for("the role", lambda: api.as_user("user").request("GET", path).status == 200)
+    status = {"allocation": {}, "reservedFor": [{"resource": "pods", "name": "p", "uid": "u"}]}
+    response = api.as_user("user").request("PATCH", path, {"status": status})
+    assert response.status == 200 or "resourceclaims/binding" in response.body["message"]
+    return response.status != 200
+
+def baseline_allows(api, sysctl, version):
+    labels = {"enforce": "baseline", "enforce-version": version}
+    labels = {"pod-security.kubernetes.io/" + key: value for key, value in labels.items()}
+    name = version.replace(".", "-")
+    send(api, "POST", "v1/namespaces", {"metadata": {"name": name, "labels": labels}})
+    create(api, f"v1/namespaces/{name}/serviceaccounts", "default")
+    spec = {"containers": [BOX], "securityContext": {"sysctls": [{"name": sysctl, "value": "0"}]}}
+    body = {"metadata": {"name": "x"}, "spec": spec}
+    return api.request("POST", f"/api/v1/namespaces/{name}/pods", body).status == 201
+
+def csi_node_has_status(api):
+    path = create(api, "storage.k8s.io/v1/csinodes", "n", spec={"drivers": []})
+    spec = {"drivers": [{"name": "a.io", "nodeID": "n"}]}
+    response = api.request("PATCH", f"/apis/{path}/status", {"spec": spec})
+    assert response.status == 404 or (response.status == 200 and not response.body["spec"]["drivers"])
+    return response.status == 200
+
+
+# Gates that one write does not show: the function that tells whether each is on, and the version from which it is.
 BEHAVIORS = {
-    "ClearingNominatedNodeNameAfterBinding": ("binding_clears_the_nomination", 35),
-    "ConstrainedImpersonation": ("can_impersonate_for_one_verb", 36),
-    "DRAResourceClaimGranularStatusAuthorization": ("reserving_needs_a_permission", 36),
-    "DeploymentReplicaSetTerminatingReplicas": ("counts_terminating_replicas", 35),
-    "InPlacePodVerticalScalingInitContainers": ("can_resize_init_container", 36),
-    "MutablePodResourcesForSuspendedJobs": ("can_resize_suspended_job", 36),
-    "MutableSchedulingDirectivesForSuspendedJobs": ("can_move_job_that_has_run", 36),
-    "PodTopologyLabelsAdmission": ("binding_copies_the_zone", 35),
-    "StrictIPCIDRValidation": ("is_strict", 36),
+    "ClearingNominatedNodeNameAfterBinding": (binding_clears_the_nomination, 35),
+    "ConstrainedImpersonation": (can_impersonate_for_one_verb, 36),
+    "DRAResourceClaimGranularStatusAuthorization": (reserving_needs_a_permission, 36),
+    "DeploymentReplicaSetTerminatingReplicas": (counts_terminating_replicas, 35),
+    "InPlacePodVerticalScalingInitContainers": (can_resize_init_container, 36),
+    "MutablePodResourcesForSuspendedJobs": (can_resize_suspended_job, 36),
+    "MutableSchedulingDirectivesForSuspendedJobs": (can_move_job_that_has_run, 36),
+    "PodTopologyLabelsAdmission": (binding_copies_the_zone, 35),
+    "StrictIPCIDRValidation": (is_strict, 36),
 }
-GATE_TABLE = (harness.ROOT / "src/api/schema/gate_table.hpp").read_text()
-SWITCHABLE = dict(re.findall(r'\{"(\w+)", "([-+TF.]+)", Support::switchable', GATE_TABLE))
 
 
-class Test:
-    def __init__(self):
-        self.cluster = cluster_from_arguments(__doc__)
-        self.upstream = isinstance(self.cluster, UpstreamCluster)
-        with open(self.cluster.data / "tokens.csv", "a") as tokens:
-            tokens.write("user,user,user\n")
-        self.flags, self.newest = self.cluster.flags, 37
-        if self.upstream:
-            text = subprocess.check_output([self.cluster.programs / "kube-apiserver", "--version"], text=True)
-            self.newest = int(text.split(".")[1])
+@pytest.fixture
+def newest(pytestconfig):
+    programs = pytestconfig.option.upstream
+    return int(run(programs / "kube-apiserver", "--version").stdout.split(".")[1]) if programs else MINORS[-1]
 
-    def start(self, minor, gates=""):
-        """Starts with an empty datastore."""
-        self.cluster.stop()
-        flags = [f"--emulated-version=1.{minor}"] + [f"--feature-gates={gates}"] * bool(gates)
-        if self.upstream:
-            shutil.rmtree(self.cluster.data / "etcd", ignore_errors=True)
-            self.cluster.start(*flags)
-        else:
-            self.cluster.flags = self.flags + ["--datastore=memory"] + flags
-            self.cluster.start()
-        self.cluster.expect(201, "POST", "/api/v1" + NS + "serviceaccounts", {"metadata": {"name": "default"}})
 
-    def send(self, method, path, body=None):
-        """Returns the answer without its managedFields, or None if the request is refused as invalid."""
-        path = ("/api/" if path.startswith("v1/") else "/apis/") + path
-        status, response = self.cluster.request(method, path, body)
-        assert status < 300 or status == 422, f"{method} {path}: {status} {response}"
-        response["metadata"].pop("managedFields", None)
-        return response if status < 300 else None
+@pytest.fixture
+def api_server():
+    return Server(*API_ONLY, "--datastore=memory").with_users("user")
 
-    def has(self, feature):
-        response = self.send(
-            "POST", feature.path + "?dryRun=All", {"metadata": {"name": feature.name}, "spec": feature.spec}
-        )
-        return feature.word in json.dumps(response, sort_keys=True)
 
-    def is_strict(self):
-        path = "networking.k8s.io/v1" + NS + "networkpolicies?dryRun=All"
-        return not self.send("POST", path, {"metadata": {"name": "x"}, "spec": HOST_BITS})
+@pytest.fixture
+def start(api_server, pytestconfig, minor, newest):
+    """Starts the server in version 1.MINOR, and returns a client."""
+    if minor > newest:
+        pytest.skip("kube-apiserver is older")
 
-    def create(self, path, name, **fields):
-        assert self.send("POST", path, {"metadata": {"name": name}, **fields}), f"{path} {name} is invalid"
-        return f"{path}/{name}"
+    def start(*flags):
+        programs, flags = pytestconfig.option.upstream, [f"--emulated-version=1.{minor}", *flags]
+        api = upstream.start(programs, *flags) if programs else api_server.start(*flags).api
+        create(api, "v1" + NS + "serviceaccounts", "default")
+        return api
 
-    def allow_user(self, name, *rules):
-        """`rules` are (verb, group, resource)."""
-        rbac = "rbac.authorization.k8s.io/v1/"
-        rules = [{"verbs": [verb], "apiGroups": [group], "resources": [resource]} for verb, group, resource in rules]
-        self.create(rbac + "clusterroles", name, rules=rules)
-        subjects, role = [{"kind": "User", "name": "user"}], {"kind": "ClusterRole", "name": name}
-        self.create(rbac + "clusterrolebindings", name, subjects=subjects, roleRef=role)
+    return start
 
-    def suspended_job(self, name):
-        template = {"spec": {"restartPolicy": "Never", "containers": [BOX]}}
-        return self.create("batch/v1" + NS + "jobs", name, spec={"suspend": True, "template": template})
 
-    def can_resize_suspended_job(self):
-        spec = {"containers": [{**BOX, "resources": {"limits": {"cpu": "1"}}}]}
-        return bool(self.send("PATCH", self.suspended_job("resized"), {"spec": {"template": {"spec": spec}}}))
+@pytest.mark.isolated
+@pytest.mark.parametrize("minor", MINORS)
+def test_a_version_has_its_features_and_no_later_ones(start, minor, newest, either):
+    api = start()
+    version = api.expect(200, "GET", "/version")
+    assert version["emulationMinor"] == str(minor)
+    for path, since in KINDS.items():
+        api.expect(200 if minor >= since else 404, "GET", path)
+    assert not [feature.word for feature in FEATURES if has(api, feature) != (minor >= feature.since)]
+    assert not [gate for gate, (is_on, since) in BEHAVIORS.items() if is_on(api) != (minor >= since)]
+    assert baseline_allows(api, "net.ipv4.tcp_notsent_lowat", "latest") == (minor >= 37)
+    assert not baseline_allows(api, "net.ipv4.tcp_notsent_lowat", "v1.36")
+    assert csi_node_has_status(api) == (minor >= 37)
+    if either(minor != newest, False):
+        return  # upstream keeps the schema and the version of its binary
+    pods = api.path("pods", dryRun="All", fieldValidation="Strict")
+    for address in "010.1.2.3", "::ffff:10.1.2.3":
+        spec = {"containers": [BOX], "dnsConfig": {"nameservers": [address]}}
+        api.post(pods, "x", either(201 if minor < 36 else 422, 422), spec=spec)
+    assert version["minor"] == str(minor) and version["gitVersion"].startswith(f"v1.{minor}.")
+    schemas = api.expect(200, "GET", "/openapi/v3/api/v1")["components"]["schemas"]
+    fields = ("workloadRef", {}, [35]), ("schedulingGroup", {}, [36, 37]), ("evictionResponders", [], [37])
+    for field, value, versions in fields:
+        assert (field in schemas["io.k8s.api.core.v1.PodSpec"]["properties"]) == (minor in versions)
+        api.post(pods, "x", 201 if minor in versions else 400, spec={"containers": [BOX], field: value})
 
-    def can_move_job_that_has_run(self):
-        job = self.suspended_job("moved")
-        status = {"startTime": "2026-01-01T00:00:00Z", "conditions": [{"type": "Suspended", "status": "True"}]}
-        assert self.send("PATCH", job + "/status", {"status": status}), "the Job's status"
-        return bool(self.send("PATCH", job, {"spec": {"template": {"spec": {"nodeSelector": LABELS}}}}))
 
-    def bound_pod(self, name):
-        self.send("POST", "v1/nodes", {"metadata": {"name": name, "labels": {"topology.kubernetes.io/zone": "z"}}})
-        path = self.create("v1" + NS + "pods", name, spec={"containers": [BOX]})
-        assert self.send("PATCH", path + "/status", {"status": {"nominatedNodeName": name}}), "the nomination"
-        self.create(path + "/binding", name, target={"kind": "Node", "name": name})
-        return self.send("GET", path)
+@pytest.mark.isolated
+@pytest.mark.parametrize("minor", MINORS)
+def test_gates_can_be_switched(start, minor):
+    """Switches every gate that has the other value in that version, and is not locked there."""
+    enabled = minor < 36
+    table = (ROOT / "src/api/schema/gate_table.hpp").read_text()
+    switchable = re.findall(r'\{"(\w+)", "([-+TF.]+)", Support::switchable', table)
+    names = [name for name, stages in switchable if stages[minor - MINORS[0]] == ("-" if enabled else "+")]
+    if minor >= 37:
+        names.remove("DRADeviceTaints")  # DeviceTaintRules need it
+    api = start("--feature-gates=" + ",".join(f"{name}={str(enabled).lower()}" for name in names))
+    found = {feature.gate: has(api, feature) for feature in FEATURES if feature.gate in names}
+    found.update({gate: BEHAVIORS[gate][0](api) for gate in names if gate in BEHAVIORS})
+    assert names and found == dict.fromkeys(names, enabled), "a gate was not switched, or has no test"
 
-    def binding_clears_the_nomination(self):
-        return "nominatedNodeName" not in self.bound_pod("nominated")["status"]
 
-    def binding_copies_the_zone(self):
-        return "labels" in self.bound_pod("zoned")["metadata"]
-
-    def can_resize_init_container(self):
-        def spec(cpu):
-            return {"initContainers": [{"name": "init", "image": "i", "resources": {"requests": {"cpu": cpu}}}]}
-
-        path = self.create("v1" + NS + "pods", "resized", spec={"containers": [BOX], **spec("1")})
-        return bool(self.send("PATCH", path + "/resize", {"spec": spec("2")}))
-
-    def counts_terminating_replicas(self):
-        spec = {"selector": {"matchLabels": LABELS}, "template": TEMPLATE}
-        paths = [self.create("apps/v1" + NS + kind, "x", spec=spec) for kind in ("deployments", "replicasets")]
-        answers = [self.send("PATCH", path + "/status", {"status": {"terminatingReplicas": 1}}) for path in paths]
-        [kept] = {"terminatingReplicas" in response["status"] for response in answers}
-        return kept
-
-    def can_impersonate_for_one_verb(self):
-        self.allow_user(
-            "impersonator",
-            ("impersonate:user-info", "authentication.k8s.io", "users"),
-            ("impersonate-on:user-info:list", "", "nodes"),
-            ("list", "", "limitranges"),
-        )
-        harness.wait_for("the role", lambda: self.cluster.request("GET", "/api/v1/limitranges", user="user")[0] == 200)
-        headers = {"Impersonate-User": "system:kube-scheduler"}
-        return self.cluster.request("GET", "/api/v1/nodes", user="user", headers=headers)[0] == 200
-
-    def reserving_needs_a_permission(self):
-        self.allow_user("reserver", ("*", "resource.k8s.io", "resourceclaims/status"))
-        path = "/apis/" + self.create("resource.k8s.io/v1" + NS + "resourceclaims", "c", spec={}) + "/status"
-        harness.wait_for("the role", lambda: self.cluster.request("GET", path, user="user")[0] == 200)
-        status = {"allocation": {}, "reservedFor": [{"resource": "pods", "name": "p", "uid": "u"}]}
-        code, response = self.cluster.request("PATCH", path, {"status": status}, user="user")
-        assert code == 200 or "resourceclaims/binding" in response["message"], response
-        return code != 200
-
-    def baseline_allows(self, sysctl, version):
-        labels = {"enforce": "baseline", "enforce-version": version}
-        labels = {"pod-security.kubernetes.io/" + key: value for key, value in labels.items()}
-        name = version.replace(".", "-")
-        self.send("POST", "v1/namespaces", {"metadata": {"name": name, "labels": labels}})
-        self.create(f"v1/namespaces/{name}/serviceaccounts", "default")
-        spec = {"containers": [BOX], "securityContext": {"sysctls": [{"name": sysctl, "value": "0"}]}}
-        body = {"metadata": {"name": "x"}, "spec": spec}
-        return self.cluster.request("POST", f"/api/v1/namespaces/{name}/pods", body)[0] == 201
-
-    def csi_node_has_status(self):
-        path = self.create("storage.k8s.io/v1/csinodes", "n", spec={"drivers": []})
-        spec = {"drivers": [{"name": "a.io", "nodeID": "n"}]}
-        code, response = self.cluster.request("PATCH", f"/apis/{path}/status", {"spec": spec})
-        assert code == 404 or (code == 200 and not response["spec"]["drivers"]), response
-        return code == 200
-
-    def version(self, minor):
-        self.start(minor)
-        version = self.cluster.expect(200, "GET", "/version")
-        assert version["emulationMinor"] == str(minor), version
-        for path, since in KINDS.items():
-            self.cluster.expect(200 if minor >= since else 404, "GET", path)
-        wrong = [feature.word for feature in FEATURES if self.has(feature) != (minor >= feature.since)]
-        assert not wrong, f"wrong in 1.{minor}: {wrong}"
-        wrong = [gate for gate, (method, since) in BEHAVIORS.items() if getattr(self, method)() != (minor >= since)]
-        assert not wrong, f"wrong in 1.{minor}: {wrong}"
-        assert self.baseline_allows("net.ipv4.tcp_notsent_lowat", "latest") == (minor >= 37), "a sysctl of 1.37"
-        assert not self.baseline_allows("net.ipv4.tcp_notsent_lowat", "v1.36"), "it is not safe in a policy of 1.36"
-        assert self.csi_node_has_status() == (minor >= 37), "csinodes/status"
-        if self.upstream and minor != self.newest:
-            return  # upstream keeps the schema and the version of its binary
-        for address in "010.1.2.3", "::ffff:10.1.2.3":
-            body = {"metadata": {"name": "x"}, "spec": {"containers": [BOX], "dnsConfig": {"nameservers": [address]}}}
-            accepted = bool(self.send("POST", "v1" + NS + "pods?dryRun=All", body))
-            assert accepted == (self.upstream and minor < 36), address
-        assert version["minor"] == str(minor) and version["gitVersion"].startswith(f"v1.{minor}."), version
-        schemas = self.cluster.expect(200, "GET", "/openapi/v3/api/v1")["components"]["schemas"]
-        for field, value, versions in (
-            ("workloadRef", {}, [35]),
-            ("schedulingGroup", {}, [36, 37]),
-            ("evictionResponders", [], [37]),
-        ):
-            assert (field in schemas["io.k8s.api.core.v1.PodSpec"]["properties"]) == (minor in versions), field
-            body = {"metadata": {"name": "x"}, "spec": {"containers": [BOX], field: value}}
-            path = "/api/v1" + NS + "pods?dryRun=All&fieldValidation=Strict"
-            self.cluster.expect(201 if minor in versions else 400, "POST", path, body)
-
-    def gates(self, minor, enabled):
-        """Switches every gate that has the other value in that version, and is not locked there."""
-        names = [name for name, stages in SWITCHABLE.items() if stages[minor - 34] == ("-" if enabled else "+")]
-        if minor >= 37:
-            names.remove("DRADeviceTaints")  # DeviceTaintRules need it
-        self.start(minor, ",".join(f"{name}={str(enabled).lower()}" for name in names))
-        found = {feature.gate: self.has(feature) for feature in FEATURES if feature.gate in names}
-        found.update({gate: getattr(self, BEHAVIORS[gate][0])() for gate in names if gate in BEHAVIORS})
-        wrong = [gate for gate in names if found.get(gate) != enabled]
-        assert names and not wrong, f"not switched in 1.{minor}, or without a test: {wrong}"
-
-    def bad_flags_are_refused(self):
-        for flags, message in (
+@pytest.mark.parametrize("flags, message", [
             ("--emulated-version 1.33", "expected a Kubernetes version from 1.34 to 1.37"),
             ("--feature-gates Bogus=true", "Kubernetes 1.36 has no feature gate Bogus"),
             ("--feature-gates CBORServingAndStorage=true", "cannot be switched and stays disabled"),
-        ):
-            self.cluster.stop()
-            command = [self.cluster.skiff, "server", "-d", self.cluster.data, *self.flags, "--datastore=memory"]
-            done = subprocess.run(command + flags.split(), capture_output=True, text=True, timeout=60)
-            assert done.returncode != 0 and message in done.stderr, done.stderr
-
-
-def main():
-    harness.fetch_kubectl()
-    harness.enter_namespace()
-    test = Test()
-    minors = range(34, test.newest + 1)
-    steps = [harness.named(f"version_1_{minor}", lambda minor=minor: test.version(minor)) for minor in minors]
-    for minor in minors:
-        name = f"gates_{'enabled' if minor < 36 else 'disabled'}_in_1_{minor}"
-        steps.append(harness.named(name, lambda minor=minor: test.gates(minor, minor < 36)))
-    if not test.upstream:
-        steps.append(test.bad_flags_are_refused)
-    return harness.run_steps("emulated_versions", steps, test.cluster)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+])
+def test_bad_flags_are_refused(api_server, flags, message):
+    assert message in api_server.refused(*flags.split())

@@ -2,51 +2,36 @@
 an operator tests its CRD, reconciler and admission webhooks (clients/go/operator)."""
 import json
 import os
-import pathlib
-import subprocess
-import sys
-import tempfile
 
-import harness
+import pytest
+
 import languages
+from common import SKIFF, run
+from extensions import admission_rule, webhook_configuration
 from garden import DEFINITION
 
+pytestmark = [pytest.mark.full, pytest.mark.time_limit(1500)]
 
-def webhook_configuration(kind, verb, operations):
+
+@pytest.fixture
+def env(tmp_path):
+    run(SKIFF, "envtest", tmp_path)
+    return dict(os.environ, KUBEBUILDER_ASSETS=str(tmp_path), HOME=str(tmp_path))
+
+
+def webhook(kind, verb, *operations):
     service = {"namespace": "default", "name": "gardener", "path": f"/{verb}-example-com-v1-garden"}
-    rule = {"apiGroups": ["example.com"], "apiVersions": ["v1"], "resources": ["gardens"], "operations": operations}
-    return {
-        "apiVersion": "admissionregistration.k8s.io/v1",
-        "kind": kind + "WebhookConfiguration",
-        "metadata": {"name": "gardener"},
-        "webhooks": [
-            {
-                "name": "gardens.example.com",
-                "admissionReviewVersions": ["v1"],
-                "sideEffects": "None",
-                "clientConfig": {"service": service},
-                "rules": [rule],
-            }
-        ],
-    }
+    rule = admission_rule("gardens", "example.com", operations=["CREATE", "UPDATE", *operations])
+    return webhook_configuration(kind, "gardens", {"service": service}, rule)
 
 
-try:
-    webhooks, operator = languages.go("envtest"), languages.go("operator")
-except languages.Missing as why:
-    harness.skip(str(why))
-harness.enter_namespace()
-with tempfile.TemporaryDirectory(prefix="skiff-envtest-") as home:
-    subprocess.run(
-        [os.environ.get("SKIFF", harness.ROOT / "build" / "skiff"), "envtest", home], check=True, capture_output=True
-    )
-    manifests = pathlib.Path(home, "manifests")
+def test_every_kind_of_webhook_is_called(env):
+    run(*languages.go("envtest"), env=env)
+
+
+def test_an_operator_passes_its_own_tests(env, tmp_path):
+    manifests = tmp_path / "manifests"
     manifests.mkdir()
-    for document in (
-        DEFINITION,
-        webhook_configuration("Mutating", "mutate", ["CREATE", "UPDATE"]),
-        webhook_configuration("Validating", "validate", ["CREATE", "UPDATE", "DELETE"]),
-    ):
+    for document in DEFINITION, webhook("Mutating", "mutate"), webhook("Validating", "validate", "DELETE"):
         (manifests / f"{document['kind']}.json").write_text(json.dumps(document))
-    env = dict(os.environ, KUBEBUILDER_ASSETS=home, TMPDIR=home, HOME=home)
-    sys.exit(any([subprocess.run(command, env=env).returncode for command in (webhooks, [*operator, manifests])]))
+    run(*languages.go("operator"), manifests, env=env)

@@ -1,13 +1,10 @@
 """No huge list, map, string or number ends the server or holds its event loop. A sample of `./dev bench stalls`."""
-import sys
+import pytest
 
-import harness
-from harness import check
+from common import SANITIZER
 from inflate import Inflater
 
-MAX_STALL_SECONDS = harness.cpu_limit(
-    1.0
-)  # of the loop's CPU time; work that is quadratic in the field takes several times as long
+MAX_STALL_SECONDS = 1.0  # of the loop's CPU time; work that is quadratic in the field takes several times as long
 SAMPLE_STRIDE = 40
 # Fields that once held the loop. These must be accepted, so that they reach the controllers and the node.
 KNOWN = [
@@ -23,23 +20,28 @@ KNOWN = [
     "Widget.spec.keyed",
 ]
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-inflater = Inflater()
-problems = []
+
+@pytest.fixture(scope="module")
+def inflater():
+    return Inflater()
 
 
-def report(case, status, seconds):
-    if isinstance(status, str) or seconds > MAX_STALL_SECONDS or (case.name in KNOWN and status != 201):
-        problems.append(f"{case.name}: {status}, stalled for {seconds:.2f} s")
+@pytest.fixture(scope="module")
+def cases(inflater):
+    return {case.name: case for case in inflater.cases()}
 
 
-try:
-    cases = list(inflater.cases())
-    assert set(KNOWN) <= {case.name for case in cases}, "a known field is not in the OpenAPI document"
-    sample = [case for i, case in enumerate(cases) if case.name in KNOWN or i % SAMPLE_STRIDE == 0]
-    inflater.run(sample, report)
-finally:
-    inflater.cluster.remove()
-print("\n".join([*problems, f"large_fields: {len(sample)} of {len(cases)} fields, {len(problems)} failed"]))
-sys.exit(1 if problems else 0)
+def check(case, status, seconds):
+    assert not isinstance(status, str), f"{case.name}: {status}"
+    assert SANITIZER or seconds <= MAX_STALL_SECONDS, case.name
+    assert status == 201 or case.name not in KNOWN
+
+
+@pytest.mark.parametrize("name", [KNOWN[0], *(pytest.param(name, marks=pytest.mark.full) for name in KNOWN[1:])])
+def test_a_field_that_once_held_the_loop_does_not(inflater, cases, name):
+    inflater.run([cases[name]], check)
+
+
+@pytest.mark.full
+def test_no_field_of_a_sample_holds_the_loop(inflater):
+    inflater.run(list(inflater.cases())[::SAMPLE_STRIDE], check)

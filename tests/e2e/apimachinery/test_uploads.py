@@ -3,28 +3,32 @@ Content-Length and chunked. Backpressure must apply, and the server must buffer 
 import contextlib
 import hashlib
 import http.client
-import json
+import http.server
 import os
 import re
 import select
 import socket
-import ssl
 import subprocess
-import sys
 import threading
 import time
+from concurrent import futures
 
-import harness
-from harness import Cluster, check, wait_for
+import pytest
 
-# Runs in the pod's network. /sum returns the body's length and digest. /slow does the same, but
-# reads nothing until a GET arrives. /no rejects without reading. /echo echoes each chunk
-# immediately.
-SINK = r"""
-import hashlib, http.server, sys, threading
-go = threading.Event()
+import tools
+from common import SANITIZER, TIMEOUT, wait_for
+from manifests import busybox_pod, service
+from memory_cgroup import peak_kib
+
+PODS = "/api/v1/namespaces/default/pods/sink:8000/proxy"
+SERVICES = "/api/v1/namespaces/default/services/sink:80/proxy"
+SIZE, PART_SIZE = 150_000_000, 1_000_000
+
 
 class Sink(http.server.BaseHTTPRequestHandler):
+    """/sum returns the body's length and digest. /slow does the same, but reads nothing until a GET of /go.
+    /no rejects without reading. /echo echoes each chunk immediately."""
+
     protocol_version = "HTTP/1.1"
 
     def log_message(self, *_):
@@ -33,8 +37,7 @@ class Sink(http.server.BaseHTTPRequestHandler):
     def parts(self):
         if self.headers.get("Transfer-Encoding") != "chunked":
             left = int(self.headers.get("Content-Length", 0))
-            while left > 0:
-                part = self.rfile.read(min(left, 65536))
+            while part := self.rfile.read(min(left, 65536)):
                 left -= len(part)
                 yield part
             return
@@ -50,7 +53,8 @@ class Sink(http.server.BaseHTTPRequestHandler):
         self.wfile.write(text.encode())
 
     def do_GET(self):
-        go.set()
+        if self.path == "/go":
+            self.server.go.set()
         self.answer(200, "ok")
 
     def do_POST(self):
@@ -65,142 +69,128 @@ class Sink(http.server.BaseHTTPRequestHandler):
                 self.wfile.write(b"%x\r\n%s\r\n" % (len(part), part))
             return self.wfile.write(b"0\r\n\r\n")
         if self.path == "/slow":
-            go.clear()
-            go.wait()
+            self.server.go.wait()
+            self.server.go.clear()
         digest, length = hashlib.sha256(), 0
         for part in self.parts():
             digest.update(part)
             length += len(part)
         self.answer(200, f"{length} {digest.hexdigest()}")
 
-http.server.ThreadingHTTPServer(("", 8000), Sink).serve_forever()
-"""
-POD = {
-    "apiVersion": "v1",
-    "kind": "Pod",
-    "metadata": {"name": "sink", "labels": {"app": "sink"}},
-    "spec": {"terminationGracePeriodSeconds": 0, "containers": [{"name": "sink", "image": "skiff/demo"}]},
-}
-PODS = "/api/v1/namespaces/default/pods/sink:8000/proxy"
-SIZE = 150_000_000
-PART = os.urandom(1_000_000)
-SUM = f"{SIZE} {hashlib.sha256(PART * (SIZE // len(PART))).hexdigest()}"
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = Cluster()
-helpers = []
+@pytest.fixture(scope="module")
+def parts():
+    return [os.urandom(PART_SIZE)] * (SIZE // PART_SIZE)
 
 
-def command(*args):
-    return [str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(cluster.kubeconfig)] + list(args)
+@pytest.fixture(scope="module")
+def checksum(parts):
+    digest = hashlib.sha256()
+    for part in parts:
+        digest.update(part)
+    return f"{SIZE} {digest.hexdigest()}"
 
 
-def start():
-    cluster.start()
-    cluster.kubectl("apply", "-f", "-", stdin=json.dumps(POD))
-    cluster.kubectl("wait", "--for=condition=Ready", "pod/sink", "--timeout=60s")
-    cluster.kubectl("expose", "pod", "sink", "--port=80", "--target-port=8000")
-    inside = harness.children_of(cluster.shims()[0])[0]
-    helpers.append(subprocess.Popen(["nsenter", "-t", str(inside), "-n", sys.executable, "-c", SINK]))
-    wait_for("the sink", lambda: cluster.kubectl("get", f"--raw={PODS}/", ok=False).stdout == "ok")
-    proxy = subprocess.Popen(command("proxy", "--port=0", "--reject-paths=^$"), stdout=subprocess.PIPE, text=True)
-    helpers.append(proxy)
-    proxy.port = int(re.search(r":(\d+)", proxy.stdout.readline())[1])
+@pytest.fixture(scope="module", autouse=True)
+def sink(server, parts):
+    server.api.create(busybox_pod("sink", metadata={"labels": {"app": "sink"}}))
+    server.api.create(service("sink", "sink", [{"port": 80, "targetPort": 8000}]))
+    with server.pod_network(server.api.wait_ready("sink")).entered():
+        sink = http.server.ThreadingHTTPServer(("", 8000), Sink)
+    sink.go = threading.Event()
+    threading.Thread(target=sink.serve_forever, daemon=True).start()
+    wait_for("the sink", lambda: server.api.request("GET", SERVICES + "/").text == "ok")
+    post(server.api.connect(), PODS + "/sum", parts[:10])  # warms up the allocations that persist
 
 
-def connect():
-    """HTTP/1.1 to the server itself."""
-    pki = cluster.data / "pki"
-    context = ssl.create_default_context(cafile=str(pki / "ca.crt"))
-    context.load_cert_chain(str(pki / "admin.crt"), str(pki / "admin.key"))
-    return http.client.HTTPSConnection("127.0.0.1", 6443, timeout=60, context=context)
+@pytest.fixture(scope="module")
+def memory_stays_flat(server, sink):
+    """Returns a check against the peak before the first large upload."""
+    before = peak_kib(server.process.pid)
+    return lambda: SANITIZER or peak_kib(server.process.pid) - before < 8_000
 
 
-def through_kubectl():
+@pytest.fixture(scope="module")
+def proxy_port(server):
+    command = [tools.kubectl(), "--kubeconfig", server.kubeconfig, "proxy", "--port=0", "--reject-paths=^$"]
+    proxy = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+    yield int(re.search(r":(\d+)", proxy.stdout.readline())[1])
+
+
+@pytest.fixture(params=["http1", "http2"])
+def connection(request, server, proxy_port):
     """kubectl passes requests on over HTTP/2."""
-    return http.client.HTTPConnection("127.0.0.1", helpers[1].port, timeout=60)
+    direct = request.param == "http1"
+    connection = server.api.connect() if direct else http.client.HTTPConnection("127.0.0.1", proxy_port, TIMEOUT)
+    yield connection
+    connection.close()
 
 
-def post(connection, path, chunked, size=SIZE):
-    headers = {} if chunked else {"Content-Length": str(size)}
-    connection.request("POST", path, (PART for _ in range(size // len(PART))), headers, encode_chunked=chunked)
+def post(connection, path, parts, chunked=True):
+    connection.request("POST", path, parts, {} if chunked else {"Content-Length": str(SIZE)}, encode_chunked=chunked)
     response = connection.getresponse()
     return response.status, response.read().decode()
 
 
-def peak():
-    return int(re.search(r"VmHWM:\s+(\d+)", open(f"/proc/{cluster.process.pid}/status").read())[1])
+def begin_post(connection, path):
+    connection.request("POST", path, bytes(PART_SIZE), {"Content-Length": str(SIZE)})
 
 
-def large_bodies_arrive():
-    post(connect(), PODS + "/sum", True, 10_000_000)  # warms up the allocations that persist
-    before = peak()
-    for open_one in (connect, through_kubectl):
-        for path in (PODS + "/sum", "/api/v1/namespaces/default/services/sink:80/proxy/sum"):
-            for chunked in (True, False):
-                result = post(open_one(), path, chunked)
-                assert result == (200, SUM), f"{open_one.__name__} {path} chunked={chunked}: {result}"
-    harness.check_memory(peak() - before < 8_000, f"the server grew by {peak() - before} KiB")
+@pytest.mark.full
+@pytest.mark.parametrize("path", [PODS, SERVICES], ids=["pod", "service"])
+@pytest.mark.parametrize("chunked", [True, False], ids=["chunked", "length"])
+def test_a_large_body_arrives(connection, path, chunked, parts, checksum, memory_stays_flat):
+    assert post(connection, path + "/sum", parts, chunked) == (200, checksum)
+    assert memory_stays_flat()
 
 
-def connections_are_reused():
-    connection = connect()
-    for chunked in (True, False, True):
-        assert post(connection, PODS + "/sum", chunked) == (200, SUM), "a second request on the connection"
-        sock = connection.sock
-        assert sock is not None, "the server closed the connection"
+@pytest.mark.full
+def test_connections_are_reused(server, parts, checksum, memory_stays_flat):
+    connection = server.api.connect()
+    sock = connection.sock
+    for chunked in True, False, True:
+        assert post(connection, PODS + "/sum", parts, chunked) == (200, checksum)
         connection.request("GET", "/readyz")
-        assert connection.getresponse().read() == b"ok" and connection.sock is sock, "another request after it"
+        assert connection.getresponse().read() == b"ok" and connection.sock is sock
+    assert memory_stays_flat()
 
 
-def a_slow_pod_slows_its_client():
-    for open_one in (connect, through_kubectl):
-        before, sent, result = peak(), [0], []
+def test_a_slow_pod_slows_its_client(server, connection, parts, checksum):
+    before, sent = peak_kib(server.process.pid), 0
 
-        def parts():
-            for _ in range(SIZE // len(PART)):
-                yield PART
-                sent[0] += len(PART)
+    def counted():
+        nonlocal sent
+        for part in parts:
+            yield part
+            sent += len(part)
 
-        def send(connection):
-            connection.request("POST", PODS + "/slow", parts(), encode_chunked=True)
-            result.append(connection.getresponse().read().decode())
+    def is_stalled():
+        was = sent
+        time.sleep(1)
+        return 0 < was == sent
 
-        thread = threading.Thread(target=send, args=[open_one()])
-        thread.start()
-
-        def is_stalled():
-            was = sent[0]
-            time.sleep(1)
-            return was > 0 and sent[0] == was
-
-        wait_for("the client waits", is_stalled)
-        assert sent[0] < SIZE / 2, f"{sent[0]} bytes are on their way to a pod that reads nothing"
-        cluster.kubectl("get", f"--raw={PODS}/")
-        thread.join(60)
-        assert result == [SUM], f"{result}, sent {sent[0]}"
-        harness.check_memory(peak() - before < 8_000, f"the server grew by {peak() - before} KiB")
+    with futures.ThreadPoolExecutor() as pool:
+        upload = pool.submit(post, connection, PODS + "/slow", counted())
+        wait_for("the client to wait", is_stalled)
+        assert sent < SIZE / 2, "they are on their way to a pod that reads nothing"
+        server.api.text(PODS + "/go")
+        assert upload.result() == (200, checksum)
+    assert SANITIZER or peak_kib(server.process.pid) - before < 8_000
 
 
-def an_early_response_is_delivered():
-    for open_one in (connect, through_kubectl):
-        connection = open_one()
-        connection.putrequest("POST", PODS + "/no")
-        connection.putheader("Content-Length", str(SIZE))
-        connection.endheaders()
-        connection.send(PART)
-        # kubectl cannot write a response that it has received while it is blocked reading the request's body.
-        for _ in range(300 if open_one is through_kubectl else 0):
-            if select.select([connection.sock], [], [], 0.2)[0]:
-                break
-            connection.send(b"x")
-        response = connection.getresponse()
-        assert (response.status, response.read()) == (413, b"too much"), f"{open_one.__name__}: {response.status}"
+def test_an_early_response_is_delivered(connection, proxy_port):
+    begin_post(connection, PODS + "/no")
+    # kubectl cannot write a response that it has received while it is blocked reading the request's body.
+    for _ in range(300 if connection.port == proxy_port else 0):
+        if select.select([connection.sock], [], [], 0.2)[0]:
+            break
+        connection.send(b"x")
+    response = connection.getresponse()
+    assert (response.status, response.read()) == (413, b"too much")
 
 
-def streams_are_bidirectional():
-    connection = connect()
+def test_streams_are_bidirectional(server):
+    connection = server.api.connect()
     connection.putrequest("POST", PODS + "/echo")
     connection.putheader("Transfer-Encoding", "chunked")
     connection.endheaders()
@@ -210,13 +200,13 @@ def streams_are_bidirectional():
         response = response or connection.response_class(connection.sock, method="POST")
         if response.fp and response.headers is None:
             response.begin()
-        assert response.read(len(word)) == word, f"{word} does not come back"
+        assert response.read(len(word)) == word
     connection.send(b"0\r\n\r\n")
-    assert response.read() == b"", "the end"
+    assert response.read() == b""
 
 
-def a_client_disconnect_is_cleaned_up():
-    files = f"/proc/{cluster.process.pid}/fd"
+def test_a_client_disconnect_is_cleaned_up(server):
+    files = f"/proc/{server.process.pid}/fd"
 
     def open_sockets():
         count = 0
@@ -227,29 +217,8 @@ def a_client_disconnect_is_cleaned_up():
 
     before = open_sockets()
     for _ in range(5):
-        connection = connect()
-        connection.putrequest("POST", PODS + "/sum")
-        connection.putheader("Content-Length", str(SIZE))
-        connection.endheaders()
-        connection.send(PART)
+        connection = server.api.connect()
+        begin_post(connection, PODS + "/sum")
         connection.sock.shutdown(socket.SHUT_RDWR)
         connection.close()
     wait_for("its connections are closed", lambda: open_sockets() <= before)
-
-
-STEPS = [
-    start,
-    large_bodies_arrive,
-    connections_are_reused,
-    a_slow_pod_slows_its_client,
-    an_early_response_is_delivered,
-    streams_are_bidirectional,
-    a_client_disconnect_is_cleaned_up,
-]
-try:
-    code = harness.run_steps("uploads", STEPS, cluster)
-finally:
-    for helper in helpers:
-        helper.terminate()
-        helper.wait()
-sys.exit(code)

@@ -1,14 +1,11 @@
 """Writes that kube-apiserver treats differently from the general rule for their field get the same status, warnings and
 stored object. tests/upstream/write_diff.py finds such cases."""
 import json
-import sys
 
-import harness
-from rest import RestCluster
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = RestCluster()
+from seeds import send_yaml
+
 CORE = "/api/v1/namespaces/default/"
 BUDGETS = "/apis/policy/v1/namespaces/default/poddisruptionbudgets"
 AUTOSCALERS = "/apis/autoscaling/v2/namespaces/default/horizontalpodautoscalers"
@@ -162,7 +159,7 @@ UPDATES = [
     ),
     (
         CORE + "pods",
-        (POD % ("", "")).replace("name: a", "name: debugged", 1),
+        POD % ("", ""),
         [
             (
                 422,
@@ -194,7 +191,7 @@ UPDATES = [
                 "",
                 "restartPolicy: Never, initContainers: [{name: b, image: a}, {name: c, image: a, restartPolicy: Always}]",
             )
-        ).replace("name: a", "name: once", 1),
+        ),
         [
             step
             for statuses, name, status in [
@@ -212,53 +209,73 @@ UPDATES = [
 ]
 
 
-def send(status, method, path, fields):
-    """`fields` are the members of a YAML flow mapping. PATCH is a server-side apply."""
-    kind = "application/apply-patch+yaml" if method == "PATCH" else "application/yaml"
-    return cluster.expect(status, method, path, f"---\n{{{fields}}}".encode(), headers={"Content-Type": kind})
+def cases(names, rows):
+    """Names each row by its resource."""
+    column = names.split(", ").index("path")
+    return pytest.mark.parametrize(names, rows, ids=[row[column].rpartition("/")[2] for row in rows])
 
 
-def creates():
-    send(201, "POST", CORE + "serviceaccounts", "metadata: {name: default}")
-    for status, path, fields in CREATES:
-        send(status, "POST", path + "?dryRun=All", fields)
+@pytest.fixture
+def send(admin):
+    """Like send_yaml(), but checks the status and returns the body. Deletes the new objects after the test."""
+    created = []
+
+    def send(status, method, path, fields):
+        response = send_yaml(admin, method, path, fields)
+        assert response.status == status, response.text
+        if (status, method) == (201, "POST") and "dryRun" not in path:
+            created.append(response.body)
+        return response.body
+
+    yield send
+    for one in reversed(created):
+        admin.delete(one["kind"], one["metadata"]["name"])
 
 
-def stored_objects():
-    for path, fields, text, present in STORED:
-        stored = send(201, "POST", path + "?dryRun=All", fields)
-        del stored["metadata"]["managedFields"]
-        assert (text in json.dumps(stored, sort_keys=True)) == present, f"{text} should be {'in' if present else 'absent from'} {stored}"
+@cases("status, path, fields", CREATES)
+def test_a_create_gets_upstreams_status(send, status, path, fields):
+    send(status, "POST", path + "?dryRun=All", fields)
 
 
-def warnings():
-    for path, fields, text in WARNINGS:
-        send(201, "POST", path + "?dryRun=All", fields)
-        assert text in str(cluster.warnings), f"{fields}: no warning about {text}: {cluster.warnings}"
+@cases("path, fields, text, present", STORED)
+def test_an_object_is_stored_as_upstream_stores_it(send, path, fields, text, present):
+    stored = send(201, "POST", path + "?dryRun=All", fields)
+    del stored["metadata"]["managedFields"]
+    assert (text in json.dumps(stored, sort_keys=True)) == present
 
 
-def updates():
-    for path, fields, patches in UPDATES:
-        url = f"{path}/{send(201, 'POST', path, fields)['metadata']['name']}"
-        for status, subresource, patch in patches:
-            cluster.expect(status, "PATCH", url + subresource, patch)
-    cluster.expect(400, "PUT", CORE + "configmaps/a", {"metadata": {}})
-    send(
-        422,
-        "PATCH",
-        CORE + "services/a?fieldManager=a",
-        "apiVersion: v1, kind: Service, metadata: {name: a}, spec: {ports: [{name: b}]}",
-    )
+@cases("path, fields, text", WARNINGS)
+def test_a_create_gets_upstreams_warning(admin, path, fields, text):
+    response = send_yaml(admin, "POST", path + "?dryRun=All", fields)
+    assert response.status == 201 and text in str(response.warnings)
 
 
-def status_writes_keep_annotations():
+@cases("path, fields, patches", UPDATES)
+def test_an_update_gets_upstreams_status(admin, send, path, fields, patches):
+    name = send(201, "POST", path, fields)["metadata"]["name"]
+    for status, subresource, patch in patches:
+        admin.expect(status, "PATCH", f"{path}/{name}{subresource}", patch)
+
+
+def test_an_update_needs_a_name(admin, send):
+    send(201, "POST", CORE + "configmaps", "metadata: {name: a}")
+    admin.expect(400, "PUT", CORE + "configmaps/a", {"metadata": {}})
+
+
+def test_an_applied_port_needs_a_number(send):
+    service = "apiVersion: v1, kind: Service, metadata: {name: a}, spec: {%s}"
+    send(201, "POST", CORE + "services", service % "type: NodePort, ports: [{port: 80}]")
+    send(422, "PATCH", CORE + "services/a?fieldManager=a", service % "ports: [{name: b}]")
+
+
+def test_status_writes_keep_annotations(admin, send):
     path = "/apis/networking.k8s.io/v1/servicecidrs"
     send(201, "POST", path, "metadata: {name: a}, spec: {cidrs: [10.9.0.0/24]}")
-    metadata = cluster.expect(200, "PATCH", path + "/a/status", {"metadata": {"annotations": {"a": "b"}}})["metadata"]
+    metadata = admin.expect(200, "PATCH", path + "/a/status", {"metadata": {"annotations": {"a": "b"}}})["metadata"]
     assert "annotations" not in metadata
 
 
-def generations():
+def test_only_some_changes_advance_the_generation(admin, send):
     annotate = {"metadata": {"annotations": {"a": "b"}}}
     for path, fields, patch, want in [
         (APPS + "deployments", WORKLOAD % "", annotate, 2),
@@ -266,42 +283,42 @@ def generations():
         ("/apis/scheduling.k8s.io/v1/priorityclasses", "metadata: {name: a}, value: 1", {"description": "a"}, 1),
     ]:
         send(201, "POST", path, fields)
-        metadata = cluster.expect(200, "PATCH", path + "/a", patch)["metadata"]
+        metadata = admin.expect(200, "PATCH", path + "/a", patch)["metadata"]
         assert metadata.get("generation") == want, f"{path}: {metadata}"
 
 
-def string_data_is_owned_as_data():
+def test_string_data_is_owned_as_data(send):
     send(201, "POST", CORE + "secrets?fieldManager=a", "metadata: {name: a}, stringData: {k: a}")
     secret = "apiVersion: v1, kind: Secret, metadata: {name: a}, %s"
     send(409, "PATCH", CORE + "secrets/a?fieldManager=b", secret % "data: {k: Yg==}")
     send(200, "PATCH", CORE + "secrets/a?fieldManager=b", secret % "stringData: {k: b}")
 
 
-def applying_without_the_last_label_keeps_other_metadata():
+def test_applying_without_the_last_label_keeps_other_metadata(send):
     claim = "apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: a, %s}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1}}}"
     send(201, "PATCH", CORE + "persistentvolumeclaims/a?fieldManager=a", claim % "labels: {a: b}")
     metadata = send(200, "PATCH", CORE + "persistentvolumeclaims/a?fieldManager=a", claim % "")["metadata"]
-    assert "labels" not in metadata and metadata.get("finalizers") == ["kubernetes.io/pvc-protection"], metadata
+    assert "labels" not in metadata and metadata.get("finalizers") == ["kubernetes.io/pvc-protection"]
 
 
-def custom_status_default():
+def test_a_new_custom_resource_gets_the_default_status(admin, send):
     send(
         201,
         "POST",
         DEFINITIONS,
         SCHEMA % "status: {type: object, default: {phase: New}, properties: {phase: {type: string}}}",
     )
-    harness.wait_for("the definition", lambda: "example.com" in str(cluster.expect(200, "GET", "/apis")))
+    admin.wait_condition("crd", "things.example.com", "Established")
     thing = send(
         201,
         "POST",
         "/apis/example.com/v1/things",
         "apiVersion: example.com/v1, kind: Thing, metadata: {name: a}, status: {phase: Old}",
     )
-    assert thing.get("status") == {"phase": "New"}, thing
+    assert thing.get("status") == {"phase": "New"}
 
 
-def current_metrics_survive_autoscaling_v1():
+def test_current_metrics_survive_autoscaling_v1(admin, send):
     metrics = [
         {"type": "Resource", "resource": {"name": "cpu", "current": {"averageValue": "1", "averageUtilization": 10}}},
         {"type": "Pods", "pods": {"metric": {"name": "a"}, "current": {"averageValue": "2"}}},
@@ -316,52 +333,29 @@ def current_metrics_survive_autoscaling_v1():
         {"type": "External", "external": {"metric": {"name": "c"}, "current": {"value": "4", "averageValue": "5"}}},
     ]
     send(201, "POST", AUTOSCALERS, AUTOSCALER % ("apiVersion: apps/v1, kind: Deployment", UTILIZATION))
-    cluster.expect(200, "PATCH", AUTOSCALERS + "/a/status", {"status": {"currentMetrics": metrics}})
+    admin.expect(200, "PATCH", AUTOSCALERS + "/a/status", {"status": {"currentMetrics": metrics}})
     url = AUTOSCALERS.replace("v2", "v1") + "/a/status"
-    old = cluster.expect(200, "GET", url)
+    old = admin.expect(200, "GET", url)
     annotated = json.loads(old["metadata"]["annotations"]["autoscaling.alpha.kubernetes.io/current-metrics"])
-    assert annotated[3]["external"] == {"metricName": "c", "currentValue": "4", "currentAverageValue": "5"}, annotated
-    cluster.expect(200, "PUT", url, old)
-    stored = cluster.expect(200, "GET", AUTOSCALERS + "/a")
-    assert stored["status"]["currentMetrics"] == metrics and "annotations" not in stored["metadata"], stored
+    assert annotated[3]["external"] == {"metricName": "c", "currentValue": "4", "currentAverageValue": "5"}
+    admin.expect(200, "PUT", url, old)
+    stored = admin.expect(200, "GET", AUTOSCALERS + "/a")
+    assert stored["status"]["currentMetrics"] == metrics and "annotations" not in stored["metadata"]
 
 
-def reads():
-    cluster.expect(200, "GET", CORE + "configmaps?limit=-1")
+def test_a_negative_limit_and_the_log_of_an_unbound_pod_are_not_errors(admin, send):
+    admin.expect(200, "GET", CORE + "configmaps?limit=-1")
     send(201, "POST", CORE + "pods", POD % ("", ""))
-    cluster.expect(204, "GET", CORE + "pods/a/log")
+    admin.expect(204, "GET", CORE + "pods/a/log")
 
 
-def system_priority_classes():
-    cluster.expect(403, "DELETE", "/apis/scheduling.k8s.io/v1/priorityclasses/system-node-critical")
+def test_a_system_priority_class_cannot_be_deleted(admin):
+    admin.expect(403, "DELETE", "/apis/scheduling.k8s.io/v1/priorityclasses/system-node-critical")
 
 
-def initial_events_without_bookmarks():
-    event = cluster.expect(
+def test_initial_events_need_no_bookmarks(admin):
+    admin.wait("service", "kubernetes")
+    event = admin.expect(
         200, "GET", CORE + "services?watch=1&timeoutSeconds=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan"
     )
-    assert event["type"] == "ADDED", event
-
-
-sys.exit(
-    harness.run_steps(
-        "validation",
-        [
-            cluster.start,
-            creates,
-            system_priority_classes,
-            initial_events_without_bookmarks,
-            stored_objects,
-            warnings,
-            updates,
-            generations,
-            status_writes_keep_annotations,
-            current_metrics_survive_autoscaling_v1,
-            string_data_is_owned_as_data,
-            applying_without_the_last_label_keeps_other_metadata,
-            custom_status_default,
-            reads,
-        ],
-        cluster,
-    )
-)
+    assert event["type"] == "ADDED"

@@ -1,29 +1,35 @@
-"""Watches over WebSocket, frame by frame. java_client.py runs a real client."""
+"""Watches over WebSocket, frame by frame. e2e.java_client runs a real client."""
 import base64
 import http.client
 import json
 import socket
 import struct
 import subprocess
-import sys
 
-import harness
-from harness import check
-from rest import RestCluster
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
+from api import tls_context
+from common import SKIFF, TIMEOUT
+from nodes import API_ONLY, Server
 
 TEXT, BINARY, CLOSE, PING, PONG = 1, 2, 8, 9, 10
 MAPS = "/api/v1/namespaces/default/configmaps"
-cluster = RestCluster(users=["nobody"])
+NAMES = [f"map-{number}" for number in range(5)]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def api_server():
+    server = Server(*API_ONLY).with_users("nobody").start()
+    for name in NAMES:
+        server.api.post(MAPS, name, data={"key": "1"})
+    return server
 
 
 class Watch:
     def __init__(self, query="", path=MAPS, status=101, token="admin", port=6443, **headers):
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout=30)
+        self.socket = socket.create_connection(("127.0.0.1", port), TIMEOUT)
         if port == 6443:
-            self.socket = cluster.tls.wrap_socket(self.socket)
+            self.socket = tls_context().wrap_socket(self.socket)
         fields = {
             "Host": f"127.0.0.1:{port}",
             "Origin": f"http://127.0.0.1:{port}",
@@ -62,52 +68,47 @@ class Watch:
         assert self.expect(CLOSE) == struct.pack(">H", 1000), "not a normal closure"
 
 
-def create(name, value="1"):
-    return cluster.expect(201, "POST", MAPS, {"metadata": {"name": name}, "data": {"key": value}})
 
 
-def one_text_message_for_each_event():
-    cluster.start()
-    names = [f"map-{number}" for number in range(5)]
-    for name in names:
-        create(name)
+
+def test_each_event_is_one_text_message(api_server):
     watch = Watch()
-    assert [watch.event("ADDED")["metadata"]["name"] for _ in names] == names, "the initial events"
-    create("large", "\u20ac" * 200_000)
-    assert watch.event("ADDED")["data"]["key"] == "\u20ac" * 200_000, "the large value"
-    cluster.expect(200, "DELETE", MAPS + "/large")
+    assert [watch.event("ADDED")["metadata"]["name"] for _ in NAMES] == NAMES
+    api_server.api.post(MAPS, "large", data={"key": "\u20ac" * 200_000})
+    assert watch.event("ADDED")["data"]["key"] == "\u20ac" * 200_000
+    api_server.api.expect(200, "DELETE", MAPS + "/large")
     watch.event("DELETED")
 
 
-def protobuf_messages_have_no_length_prefix():
+def test_protobuf_messages_have_no_length_prefix():
     message = Watch(Accept="application/vnd.kubernetes.protobuf").expect(BINARY)
-    assert message.startswith(b"\x0a\x05ADDED\x12") and b"k8s\0" in message and b"map-0" in message, message
+    assert message.startswith(b"\x0a\x05ADDED\x12") and b"k8s\0" in message and b"map-0" in message
 
 
-def tables():
+def test_events_can_be_tables():
     table = Watch(Accept="application/json;as=Table;v=v1;g=meta.k8s.io").event("ADDED")
-    assert table["kind"] == "Table" and table["rows"][0]["cells"][0] == "map-0", table
+    assert table["kind"] == "Table" and table["rows"][0]["cells"][0] == "map-0"
 
 
-def bookmarks_and_timeout():
+def test_bookmarks_and_timeouts_work():
     watch = Watch(
         "labelSelector=none&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true"
     )
-    assert "k8s.io/initial-events-end" in watch.event("BOOKMARK")["metadata"]["annotations"], "the end of the initial events"
+    assert "k8s.io/initial-events-end" in watch.event("BOOKMARK")["metadata"]["annotations"]
     Watch("labelSelector=none&timeoutSeconds=1").closes()
 
 
-def ping_and_close():
+def test_ping_and_close_are_answered():
     watch = Watch("labelSelector=none")
     watch.send(TEXT, b"ignored")
     watch.send(PING, b"hello")
-    assert watch.expect(PONG) == b"hello", "the pong"
+    assert watch.expect(PONG) == b"hello"
     watch.send(CLOSE, struct.pack(">H", 1000))
     watch.closes()
     assert watch.input.read() == b"", "data after the close frame"
 
 
-def token_as_subprotocol():
+def test_a_subprotocol_can_carry_the_token():
     def offer(token, *others):
         return ", ".join(
             ["base64url.bearer.authorization.k8s.io." + base64.urlsafe_b64encode(token).decode().rstrip("="), *others]
@@ -121,62 +122,38 @@ def token_as_subprotocol():
     Watch(status=400, token=None, Sec_WebSocket_Protocol=offer(b"admin", "one", "two"))
 
 
-def errors_before_the_upgrade():
+def test_errors_come_before_the_upgrade():
     Watch("labelSelector=%21%21", status=400)
     Watch(status=400, Sec_WebSocket_Key="")
     Watch(path="/api/v1/nothings", status=404)
 
 
-def no_origin_is_needed():
+def test_no_origin_is_needed():
     Watch(Origin="").event("ADDED")
 
 
-def through_kubectl_proxy():
-    with subprocess.Popen(
-        [cluster.skiff, "kubectl", "--kubeconfig", cluster.kubeconfig, "proxy", "--port", "8001"],
-        stdout=subprocess.PIPE,
-    ) as proxy:
-        try:
-            proxy.stdout.readline()
-            Watch(port=8001, token=None).event("ADDED")
-        finally:
-            proxy.terminate()
+def test_kubectl_proxy_passes_it_on(api_server):
+    command = [SKIFF, "kubectl", "--kubeconfig", api_server.kubeconfig, "proxy", "--port", "8001"]
+    proxy = subprocess.Popen(command, stdout=subprocess.PIPE)
+    proxy.stdout.readline()
+    Watch(port=8001, token=None).event("ADDED")
+    proxy.terminate()
+    proxy.wait(TIMEOUT)
 
 
-def an_expired_revision_is_an_error_event():
-    snapshot, data = str(cluster.data / "saved"), ["--data-dir", str(cluster.data)]
-    cluster.skiff_command("snapshot", "save", snapshot, *data)
-    cluster.stop()
-    cluster.skiff_command("snapshot", "restore", snapshot, *data, stdin=subprocess.DEVNULL)  # a snapshot has no history
-    cluster.start()
+@pytest.mark.isolated
+def test_an_expired_revision_is_an_error_event(api_server, tmp_path):
+    api_server.skiff("snapshot", "save", tmp_path / "saved")
+    api_server.stop()
+    api_server.skiff("snapshot", "restore", tmp_path / "saved")  # a snapshot has no history
+    api_server.start()
     watch = Watch("resourceVersion=1")
-    assert watch.event("ERROR")["code"] == 410, "not 410"
+    assert watch.event("ERROR")["code"] == 410
     watch.closes()
 
 
-def the_server_stops_with_an_open_watch():
-    watch = Watch("labelSelector=none")
-    cluster.stop()
-    assert cluster.process.returncode == 0, cluster.tail()
-    watch.socket.close()
-
-
-sys.exit(
-    harness.run_steps(
-        "watch over WebSocket",
-        [
-            one_text_message_for_each_event,
-            protobuf_messages_have_no_length_prefix,
-            tables,
-            bookmarks_and_timeout,
-            ping_and_close,
-            token_as_subprotocol,
-            errors_before_the_upgrade,
-            no_origin_is_needed,
-            through_kubectl_proxy,
-            an_expired_revision_is_an_error_event,
-            the_server_stops_with_an_open_watch,
-        ],
-        cluster,
-    )
-)
+@pytest.mark.isolated
+def test_the_server_stops_with_an_open_watch(api_server):
+    with Watch("labelSelector=none").socket:
+        api_server.stop(seconds=20)
+    assert api_server.process.returncode == 0

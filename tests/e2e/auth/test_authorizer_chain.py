@@ -1,357 +1,203 @@
 """Every authorization check consults the configured authorizers in order, and the server returns only what it authorized."""
 import base64
-import http.server
-import json
-import subprocess
-import sys
-import threading
 
-import harness
-from harness import check, wait_for
-from rest import RestCluster
+import pytest
+
+from common import wait_for
+from extensions import Webhook, admission_rule, bound_policy
+from manifests import RBAC, binding, manifest
+from nodes import API_ONLY, Server
+from x509 import CSRS, USER_CLIENT, signing_request
 
 CORE = "/api/v1/namespaces/default"
-RBAC = "/apis/rbac.authorization.k8s.io/v1"
-CSRS = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
+REVIEWS = "/apis/authorization.k8s.io/v1/"
 HISTORY = "/skiff/v1/history?namespace=default"
 
 
-class Webhook(http.server.BaseHTTPRequestHandler):
+def decide(_, review):
     """Allows alice, who has no role. Of the cluster admins, denies bob everything, dave some requests and carol nothing."""
-
-    users = set()
-    attributes = {}  # of alice's latest review for each resource
-
-    def do_POST(self):
-        review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        user, attributes = review["spec"]["user"], review["spec"].get("resourceAttributes", {})
-        self.users.add(user)
-        if user == "alice":
-            self.attributes[attributes.get("resource")] = attributes
-        restricted = (
-            attributes.get("resource") in ("secrets", "signers")
-            or attributes.get("subresource") == "binding"
-            or (attributes.get("verb"), attributes.get("resource")) == ("create", "serviceaccounts")
-        )
-        denied = user in ("bob", "system:node:denied") or (user == "dave" and restricted)
-        body = json.dumps({**review, "status": {"allowed": user == "alice", "denied": denied}}).encode()
-        self.send_response(200)
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def log_message(self, *args):
-        pass
-
-
-def named(name, **fields):
-    return {"metadata": {"name": name}, **fields}
-
-
-def binding(name, kind, role, *users):
-    return named(
-        name, roleRef={"kind": kind, "name": role}, subjects=[{"kind": "User", "name": user} for user in users]
+    user, attributes = review["spec"]["user"], review["spec"].get("resourceAttributes", {})
+    restricted = (
+        attributes.get("resource") in ("secrets", "signers")
+        or attributes.get("subresource") == "binding"
+        or (attributes.get("verb"), attributes.get("resource")) == ("create", "serviceaccounts")
     )
+    denied = user in ("bob", "system:node:denied") or (user == "dave" and restricted)
+    return {**review, "status": {"allowed": user == "alice", "denied": denied}}
 
 
-def as_node(name):
-    return {"Impersonate-User": "system:node:" + name, "Impersonate-Group": "system:nodes"}
+@pytest.fixture(scope="module")
+def webhook():
+    return Webhook(decide, "http")
 
 
-class Test:
-    def __init__(self):
-        self.cluster = RestCluster(["alice", "bob", "carol", "dave", "reader", "narrow", "monitor"])
-        self.expect = self.cluster.expect
-        self.flags = self.cluster.flags
-        http.server.ThreadingHTTPServer.request_queue_size = 128
-        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Webhook)
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        self.kubeconfig = self.cluster.data / "webhook.json"
-        self.kubeconfig.write_text(
-            json.dumps(
-                {
-                    "apiVersion": "v1",
-                    "kind": "Config",
-                    "current-context": "a",
-                    "users": [{"name": "a", "user": {}}],
-                    "clusters": [{"name": "a", "cluster": {"server": f"http://127.0.0.1:{server.server_port}/review"}}],
-                    "contexts": [{"name": "a", "context": {"cluster": "a", "user": "a"}}],
-                }
-            )
-        )
+def start(server, modes):
+    flags = [f"--authorization-webhook-config-file={server.files}/webhook", "--authorization-webhook-cache-unauthorized-ttl=0s"]
+    return server.restart("--authorization-mode", modes, *(flags if "Webhook" in modes else []))
 
-    def restart(self, modes):
-        self.cluster.stop()
-        self.cluster.flags = self.flags + ["--authorization-mode", modes]
-        if "Webhook" in modes:
-            self.cluster.flags += [
-                "--authorization-webhook-config-file",
-                str(self.kubeconfig),
-                "--authorization-webhook-cache-unauthorized-ttl",
-                "0s",
-            ]
-        self.cluster.start()
 
-    def start(self):
-        self.restart("Node,Webhook,RBAC")
-        self.expect(
-            201,
-            "POST",
-            RBAC + "/clusterrolebindings",
-            binding("admins", "ClusterRole", "cluster-admin", "bob", "carol", "dave"),
-        )
-        for name in "one", "two":
-            self.expect(201, "POST", CORE + "/secrets", named(name))
-        for user, rule in (
-            ("reader", {"resources": ["*"], "verbs": ["get", "list"]}),
-            ("narrow", {"resources": ["secrets/history", "pods/exec"], "verbs": ["*"], "resourceNames": ["one"]}),
-        ):
-            self.expect(
-                201, "POST", RBAC + "/namespaces/default/roles", named(user, rules=[{"apiGroups": ["*"], **rule}])
-            )
-            self.expect(201, "POST", RBAC + "/namespaces/default/rolebindings", binding(user, "Role", user, user))
+@pytest.fixture(scope="module")
+def api_server(webhook):
+    server = Server(*API_ONLY).with_users("alice", "bob", "carol", "dave", "reader", "narrow", "monitor")
+    server.write("webhook", webhook.kubeconfig())
+    api = start(server, "Node,Webhook,RBAC").api
+    api.create(*(binding(user, "cluster-admin", user) for user in ("bob", "carol", "dave")))
+    api.create(manifest("Secret", "one"), manifest("Secret", "two"))
+    for user, rule in (
+        ("reader", {"resources": ["*"], "verbs": ["get", "list"]}),
+        ("narrow", {"resources": ["secrets/history", "pods/exec"], "verbs": ["*"], "resourceNames": ["one"]}),
+    ):
+        api.create(manifest("Role", user, RBAC + "/v1", rules=[{"apiGroups": ["*"], **rule}]))
+        api.create(binding(user, user, user, "RoleBinding", "Role"))
+    return server
 
-    def webhook_precedes_rbac(self):
-        for user, status in ("alice", 200), ("bob", 403), ("carol", 200):
-            self.expect(status, "GET", CORE + "/secrets", user=user)
-        self.expect(200, "GET", "/api/v1/nodes", headers=as_node("denied"))
-        self.expect(
-            200, "GET", CORE + "/secrets", headers={"Impersonate-User": "bob", "Impersonate-Group": "system:masters"}
-        )
-        wait_for("a review of an in-process controller", lambda: "system:kube-controller-manager" in Webhook.users)
 
-    def webhook_receives_selectors(self):
-        labels = [
-            {"key": "a", "operator": "In", "values": ["b"]},
-            {"key": "c", "operator": "NotIn", "values": ["d", "e"]},
-            {"key": "f", "operator": "DoesNotExist"},
-        ]
-        fields = [{"key": "metadata.name", "operator": "NotIn", "values": ["x"]}]
-        query = "?labelSelector=a=b,c+notin+(d,e),!f&fieldSelector=metadata.name!=x"
-        self.expect(200, "GET", CORE + "/pods" + query, user="alice")
-        self.expect(200, "DELETE", CORE + "/limitranges" + query, user="alice")
-        self.expect(
-            201,
-            "POST",
-            "/apis/authorization.k8s.io/v1/subjectaccessreviews",
-            {
-                "spec": {
-                    "user": "alice",
-                    "resourceAttributes": {
-                        "verb": "watch",
-                        "resource": "services",
-                        "labelSelector": {"requirements": labels},
-                        "fieldSelector": {"requirements": fields},
-                    },
-                }
-            },
-        )
-        for resource in "pods", "limitranges", "services":
-            got = Webhook.attributes[resource]
-            assert ((got.get("labelSelector"), got.get("fieldSelector"))
-                == ({"requirements": labels}, {"requirements": fields})), got
-        self.expect(404, "GET", CORE + "/pods/absent" + query, user="alice")  # a get ignores selectors
-        assert "labelSelector" not in Webhook.attributes["pods"]
+@pytest.fixture
+def api(api_server):
+    return api_server.api
 
-    def impersonation(self):
-        for user, status in ("alice", 200), ("bob", 403):
-            self.expect(
-                status,
-                "GET",
-                CORE + "/secrets",
-                user=user,
-                headers={"Impersonate-User": "carol", "Impersonate-Group": "g"},
-            )
 
-    def streams(self):
-        for subresource in "exec", "attach", "portforward":
-            for user, status in ("alice", 404), ("bob", 403), ("reader", 403):
-                self.expect(status, "GET", f"{CORE}/pods/absent/{subresource}", user=user)
+@pytest.fixture
+def url_readers(api):
+    """The users monitor and reader may get every non-resource URL."""
+    api.apply(manifest("ClusterRole", "urls", RBAC + "/v1", rules=[{"nonResourceURLs": ["*"], "verbs": ["get"]}]))
+    api.create(binding("monitor", "urls", "monitor"), binding("reader", "urls", "reader"))
+    yield
+    api.delete("clusterrolebinding", "monitor", "reader")
 
-    def escalate_and_bind(self):
-        role = named("all", rules=[{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}])
-        self.expect(201, "POST", RBAC + "/clusterroles", role, user="alice")
-        self.expect(
-            201, "POST", RBAC + "/clusterrolebindings", binding("all", "ClusterRole", "all", "other"), user="alice"
-        )
 
-    def create_by_apply(self):
-        for user, status in ("dave", 403), ("alice", 201):
-            self.expect(
-                status,
-                "PATCH",
-                CORE + "/serviceaccounts/new?fieldManager=test",
-                named("new", apiVersion="v1", kind="ServiceAccount"),
-                user=user,
-                headers={"Content-Type": "application/apply-patch+yaml"},
-            )
+def expect_by_user(api, *request, **statuses):
+    assert {user: api.as_user(user).request(*request).status for user in statuses} == statuses
 
-    def certificate_approval(self):
-        pem = subprocess.run(
-            [
-                "openssl",
-                "req",
-                "-new",
-                "-newkey",
-                "ec",
-                "-pkeyopt",
-                "ec_paramgen_curve:P-256",
-                "-nodes",
-                "-keyout",
-                self.cluster.data / "csr.key",
-                "-subj",
-                "/CN=a/O=skiff:servers",
-            ],
-            check=True,
-            capture_output=True,
-        ).stdout
-        spec = {"request": base64.b64encode(pem).decode(), "signerName": "example.com/a", "usages": ["client auth"]}
-        self.expect(201, "POST", CSRS, named("a", spec=spec))
-        for user, status in ("dave", 403), ("alice", 200):
-            self.expect(
-                status,
-                "PATCH",
-                CSRS + "/a/approval",
-                {"status": {"conditions": [{"type": "Approved", "status": "True"}]}},
-                user=user,
-            )
-        self.expect(403, "POST", CSRS, named("b", spec={**spec, "signerName": "kubernetes.io/kube-apiserver-client"}))
 
-    def resource_claim_status(self):
-        claims = "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims"
-        self.expect(201, "POST", claims, named("a", spec={}))
-        for user, status in ("dave", 422), ("alice", 200):
-            self.expect(status, "PATCH", claims + "/a/status", {"status": {"allocation": {"devices": {}}}}, user=user)
+def test_the_webhook_precedes_rbac(api, webhook):
+    expect_by_user(api, "GET", CORE + "/secrets", alice=200, bob=403, carol=200)
+    api.impersonating("system:node:denied", "system:nodes").expect(200, "GET", "/api/v1/nodes")
+    api.impersonating("bob", "system:masters").expect(200, "GET", CORE + "/secrets")
+    controller = "system:kube-controller-manager"
+    wait_for("a review of an in-process controller", lambda: any(r["spec"]["user"] == controller for r in webhook.requests))
 
-    def cel_authorizer(self):
-        group = "/apis/admissionregistration.k8s.io/v1"
-        rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}
-        self.expect(
-            201,
-            "POST",
-            group + "/validatingadmissionpolicies",
-            named(
-                "a",
-                spec={
-                    "matchConstraints": {"resourceRules": [rule]},
-                    "validations": [{"expression": "variables.watch && variables.get"}],
-                    "variables": [
-                        {
-                            "name": verb,
-                            "expression": f"authorizer.group('').resource('secrets').check('{verb}').allowed()",
-                        }
-                        for verb in ("watch", "get")
-                    ],
-                },
-            ),
-        )
-        self.expect(
-            201,
-            "POST",
-            group + "/validatingadmissionpolicybindings",
-            named("a", spec={"policyName": "a", "validationActions": ["Deny"]}),
-        )
-        for user, status in ("dave", 422), ("alice", 201), ("carol", 201):
-            self.expect(status, "POST", CORE + "/configmaps", named(user), user=user)
 
-    def reviews(self):
-        group = "/apis/authorization.k8s.io/v1"
-        review = self.expect(
-            201,
-            "POST",
-            group + "/subjectaccessreviews",
-            {"spec": {"user": "bob", "resourceAttributes": {"verb": "get"}}},
-        )
-        assert review["status"] == {"allowed": False, "denied": True}, review
-        review = self.expect(
-            201, "POST", group + "/selfsubjectrulesreviews", {"spec": {"namespace": "default"}}, user="dave"
-        )
-        assert review["status"]["incomplete"], review
+def test_the_webhook_receives_selectors(api, webhook):
+    def last_attributes(resource):
+        seen = [r["spec"].get("resourceAttributes", {}) for r in webhook.requests if r["spec"]["user"] == "alice"]
+        return [attributes for attributes in seen if attributes.get("resource") == resource][-1]
 
-    def skiff_endpoints(self):
-        for path in "status", "encryption", "store", "snapshots", "history":
-            for user, status in ("alice", 200), ("bob", 403), ("reader", 403), ("unknown", 401):
-                self.expect(status, "GET", "/skiff/v1/" + path, user=user)
-        self.expect(403, "DELETE", "/skiff/v1/servers/a", user="bob")
+    labels = [
+        {"key": "a", "operator": "In", "values": ["b"]},
+        {"key": "c", "operator": "NotIn", "values": ["d", "e"]},
+        {"key": "f", "operator": "DoesNotExist"},
+    ]
+    fields = [{"key": "metadata.name", "operator": "NotIn", "values": ["x"]}]
+    query = "?labelSelector=a=b,c+notin+(d,e),!f&fieldSelector=metadata.name!=x"
+    selectors = {"labelSelector": {"requirements": labels}, "fieldSelector": {"requirements": fields}}
+    expect_by_user(api, "GET", CORE + "/pods" + query, alice=200)
+    expect_by_user(api, "DELETE", CORE + "/limitranges" + query, alice=200)
+    spec = {"user": "alice", "resourceAttributes": {"verb": "watch", "resource": "services", **selectors}}
+    api.expect(201, "POST", REVIEWS + "subjectaccessreviews", {"spec": spec})
+    for resource in "pods", "limitranges", "services":
+        assert selectors.items() <= last_attributes(resource).items()
+    expect_by_user(api, "GET", CORE + "/pods/absent" + query, alice=404)  # a get ignores selectors
+    assert "labelSelector" not in last_attributes("pods")
 
-    def exports_require_reading_everything(self):
-        self.expect(
-            201, "POST", RBAC + "/clusterroles", named("urls", rules=[{"nonResourceURLs": ["*"], "verbs": ["get"]}])
-        )
-        self.expect(
-            201, "POST", RBAC + "/clusterrolebindings", binding("urls", "ClusterRole", "urls", "monitor", "reader")
-        )
-        for user in "monitor", "reader", "dave":
-            for path in "state", "state?revision=1", "snapshot", "tunnel":
-                self.expect(403, "GET", "/skiff/v1/" + path, user=user)
-        for user in "alice", "carol":
-            self.expect(200, "GET", "/skiff/v1/snapshot", user=user)
 
-    def history_omits_denied_resources(self):
-        for user, visible in ("carol", True), ("dave", False):
-            resources = {change["resource"] for change in self.expect(200, "GET", HISTORY, user=user)["changes"]}
-            assert "roles" in resources and ("secrets" in resources) == visible, f"{user}: {resources}"
+def test_impersonation_asks_the_chain(api):
+    headers = {"Impersonate-User": "carol", "Impersonate-Group": "g"}
+    expect_by_user(api, "GET", CORE + "/secrets", None, headers, alice=200, bob=403)
 
-    def history_of_cluster_scoped_resources(self):
-        for query in (
-            "resource=nodes",
-            "resource=namespaces&name=kube-system",
-            "group=rbac.authorization.k8s.io&resource=clusterrolebindings",
-        ):
-            self.expect(403, "GET", f"{HISTORY}&{query}", user="reader")
 
-    def history_with_a_selector(self):
-        self.expect(200, "GET", HISTORY + "&resource=secrets&name=one", user="narrow")
-        self.expect(403, "GET", HISTORY + "&resource=secrets&fieldSelector=metadata.name=one", user="narrow")
+@pytest.mark.parametrize("subresource", ["exec", "attach", "portforward"])
+def test_streams_ask_the_chain(api, subresource):
+    expect_by_user(api, "GET", f"{CORE}/pods/absent/{subresource}", alice=404, bob=403, reader=403)
 
-    def watch_of_a_subresource(self):
-        self.expect(405, "GET", "/api/v1/watch/namespaces/default/pods/one/exec?timeoutSeconds=1", user="narrow")
 
-    def history_of_a_name_without_a_resource(self):
-        self.expect(400, "GET", HISTORY + "&name=x&after=999999", user="reader")
+def test_escalate_and_bind_ask_the_chain(api):
+    role = manifest("ClusterRole", "all", RBAC + "/v1", rules=[{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}])
+    api.as_user("alice").create(role, binding("all", "all", "other"))
 
-    def other_orders(self):
-        for modes, bob, carol, node in (
+
+def test_a_create_by_apply_asks_the_chain(api):
+    path, headers = CORE + "/serviceaccounts/new?fieldManager=test", {"Content-Type": "application/apply-patch+yaml"}
+    expect_by_user(api, "PATCH", path, manifest("ServiceAccount", "new"), headers, dave=403, alice=201)
+
+
+def test_certificate_approval_asks_the_chain(api, tmp_path):
+    pem = signing_request(tmp_path / "key", "/CN=a/O=skiff:servers").encode()
+    spec = {"request": base64.b64encode(pem).decode(), "signerName": "example.com/a", "usages": ["client auth"]}
+    api.post(CSRS, "a", spec=spec)
+    approval = {"status": {"conditions": [{"type": "Approved", "status": "True"}]}}
+    expect_by_user(api, "PATCH", CSRS + "/a/approval", approval, dave=403, alice=200)
+    api.post(CSRS, "b", 403, spec={**spec, "signerName": USER_CLIENT})
+
+
+def test_the_status_of_a_resource_claim_asks_the_chain(api):
+    claims = api.path("resourceclaims")
+    api.post(claims, "a", spec={})
+    expect_by_user(api, "PATCH", claims + "/a/status", {"status": {"allocation": {"devices": {}}}}, dave=422, alice=200)
+
+
+def test_the_authorizer_in_cel_asks_the_chain(api):
+    may = "authorizer.group('').resource('secrets').check('%s').allowed()"
+    variables = [{"name": verb, "expression": may % verb} for verb in ("watch", "get")]
+    validations = [{"expression": "variables.watch && variables.get"}]
+    api.create(*bound_policy("a", admission_rule("configmaps"), variables=variables, validations=validations))
+    expect_by_user(api, "POST", CORE + "/configmaps", {"metadata": {"generateName": "a"}}, dave=422, alice=201, carol=201)
+
+
+def test_reviews_ask_the_chain(api):
+    spec = {"user": "bob", "resourceAttributes": {"verb": "get"}}
+    review = api.expect(201, "POST", REVIEWS + "subjectaccessreviews", {"spec": spec})
+    assert review["status"] == {"allowed": False, "denied": True}
+    dave = api.as_user("dave")
+    review = dave.expect(201, "POST", REVIEWS + "selfsubjectrulesreviews", {"spec": {"namespace": "default"}})
+    assert review["status"]["incomplete"]
+
+
+@pytest.mark.parametrize("path", ["status", "encryption", "store", "snapshots", "history"])
+def test_skiffs_endpoints_ask_the_chain(api, path):
+    expect_by_user(api, "GET", "/skiff/v1/" + path, alice=200, bob=403, reader=403, unknown=401)
+
+
+def test_removing_a_server_asks_the_chain(api):
+    expect_by_user(api, "DELETE", "/skiff/v1/servers/a", bob=403)
+
+
+def test_exports_require_reading_everything(api, url_readers):
+    for path in "state", "state?revision=1", "snapshot", "tunnel":
+        expect_by_user(api, "GET", "/skiff/v1/" + path, monitor=403, reader=403, dave=403)
+    expect_by_user(api, "GET", "/skiff/v1/snapshot", alice=200, carol=200)
+
+
+@pytest.mark.parametrize("user, visible", [("carol", True), ("dave", False)])
+def test_history_omits_denied_resources(api, user, visible):
+    resources = {change["resource"] for change in api.as_user(user).expect(200, "GET", HISTORY)["changes"]}
+    assert "roles" in resources and ("secrets" in resources) == visible
+
+
+@pytest.mark.parametrize("user, query, status", [
+    ("reader", "resource=nodes", 403),
+    ("reader", "resource=namespaces&name=kube-system", 403),
+    ("reader", "group=rbac.authorization.k8s.io&resource=clusterrolebindings", 403),
+    ("reader", "name=x&after=999999", 400),
+    ("narrow", "resource=secrets&name=one", 200),
+    ("narrow", "resource=secrets&fieldSelector=metadata.name=one", 403),
+])
+def test_history_serves_only_what_it_has_authorized(api, url_readers, user, query, status):
+    api.as_user(user).expect(status, "GET", f"{HISTORY}&{query}")
+
+
+def test_a_subresource_cannot_be_watched(api):
+    expect_by_user(api, "GET", "/api/v1/watch/namespaces/default/pods/one/exec?timeoutSeconds=1", narrow=405)
+
+
+class TestOtherOrders:
+    @pytest.mark.parametrize("modes, bob, carol, node", [
             ("Node,Webhook", 403, 403, 200),
             ("RBAC,Webhook,Node", 200, 200, 403),
             ("AlwaysDeny,RBAC", 200, 200, 403),
             ("Webhook,AlwaysAllow", 403, 200, 403),
-        ):
-            self.restart(modes)
-            self.expect(bob, "GET", "/api/v1/nodes", user="bob")
-            self.expect(carol, "GET", "/api/v1/nodes", user="carol")
-            self.expect(node, "GET", "/api/v1/nodes", headers=as_node("denied"))
-
-
-def main():
-    harness.fetch_kubectl()
-    harness.enter_namespace()
-    test = Test()
-    return harness.run_steps(
-        "authorizer_chain",
-        [
-            test.start,
-            test.webhook_precedes_rbac,
-            test.webhook_receives_selectors,
-            test.impersonation,
-            test.streams,
-            test.escalate_and_bind,
-            test.create_by_apply,
-            test.certificate_approval,
-            test.resource_claim_status,
-            test.cel_authorizer,
-            test.reviews,
-            test.skiff_endpoints,
-            test.exports_require_reading_everything,
-            test.history_omits_denied_resources,
-            test.history_of_cluster_scoped_resources,
-            test.history_with_a_selector,
-            test.watch_of_a_subresource,
-            test.history_of_a_name_without_a_resource,
-            test.other_orders,
-        ],
-        test.cluster,
-    )
-
-
-sys.exit(main())
+])
+    def test_the_first_opinion_decides(self, api_server, api, modes, bob, carol, node):
+        start(api_server, modes)
+        expect_by_user(api, "GET", "/api/v1/nodes", bob=bob, carol=carol)
+        api.impersonating("system:node:denied", "system:nodes").expect(node, "GET", "/api/v1/nodes")

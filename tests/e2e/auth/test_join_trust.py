@@ -7,49 +7,37 @@ import select
 import shutil
 import socket
 import ssl
-import sys
 import threading
 
-import harness
-from harness import check, text_of, wait_for
-from multinode import TestCluster, run
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
+from clusters import BRIDGE_IP, Cluster, join_at, new_token
+from common import text_of, wait_for
+from nodes import Agent, Server
+from x509 import new_certificate
 
 SECRET = "shared-by-all-agents"
-RELAY = "https://10.77.0.254:6443"
-testbed = TestCluster(flags=["--disable", "kubelet,network,proxy,ingress"], agents="b")
-server, agent, other = testbed.servers.values()
+AT_RELAY = ["--server", f"https://{BRIDGE_IP}:6443"]
 
 
 class Relay:
     """Has no credentials. Answers connections that do not verify it, and relays the others unless `relaying` is off."""
 
-    def __init__(self):
-        pem = testbed.directory / "relay.pem"
-        run(
-            "openssl",
-            "req",
-            "-x509",
-            "-newkey",
-            "ec",
-            "-pkeyopt",
-            "ec_paramgen_curve:P-256",
-            "-nodes",
-            "-subj",
-            "/CN=kubernetes",
-            "-keyout",
-            pem,
-            "-out",
-            pem,
-        )
+    def __init__(self, server):
+        self.server = server
+        stem = new_certificate(server.files / "relay", "/CN=kubernetes")
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        self.tls.load_cert_chain(pem)
-        self.relaying, self.status, self.response = True, 200, {}
-        self.history = []  # "connection" and "answer"
-        self.listener = socket.create_server(("10.77.0.254", 6443))
+        self.tls.load_cert_chain(f"{stem}.crt", f"{stem}.key")
+        self.forge_settings_and_time()
+        self.listener = socket.create_server((BRIDGE_IP, 6443))
         threading.Thread(target=self.accept, daemon=True).start()
+
+    def forge_settings_and_time(self):
+        real = self.server.api.expect(200, "GET", "/skiff/v1/ca")
+        later = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=40)
+        settings = {**real["settings"], "cluster-dns": BRIDGE_IP}
+        self.status, self.response = 200, {**real, "time": later.strftime("%Y-%m-%dT%H:%M:%SZ"), "settings": settings}
+        self.relaying, self.history = True, []  # "connection" and "answer"
 
     def accept(self):
         while True:
@@ -70,7 +58,7 @@ class Relay:
                 )
 
     def relay(self, client):
-        with socket.create_connection((server.ip, 6443)) as upstream:
+        with socket.create_connection((self.server.ip, 6443)) as upstream:
             while True:
                 for side in select.select([client, upstream], [], [])[0]:
                     if not (data := side.recv(65536)):
@@ -78,98 +66,92 @@ class Relay:
                     (upstream if side is client else client).sendall(data)
 
 
-relay = Relay()
+@pytest.fixture(scope="module")
+def cluster():
+    return Cluster("--disable", "kubelet,network,proxy,ingress", servers="ab")
 
 
-def public():
-    return json.loads(server.get("/skiff/v1/ca")[1])
+@pytest.fixture(scope="module")
+def server(cluster):
+    return cluster["a"].start("--cluster-init", "--agent-token", SECRET)
 
 
-def forge_settings_and_time():
-    later = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=40)
-    real = public()
-    relay.status = 200
-    relay.response = {
-        **real,
-        "time": later.strftime("%Y-%m-%dT%H:%M:%SZ"),
-        "settings": {**real["settings"], "cluster-dns": "10.77.0.254"},
-    }
+@pytest.fixture(scope="module")
+def stranger(cluster):
+    """The server of another cluster with the same secret."""
+    return cluster.add(Server, "stranger", *cluster.flags).start("--agent-token", SECRET)
 
 
-def token(*flags):
-    return next(
-        word for word in testbed.command("token", "create", *flags).stdout.split() if word.startswith("skiff10::")
-    )
+@pytest.fixture(scope="module")
+def relay(server):
+    return Relay(server)
 
 
-def log():
-    return text_of(testbed.directory / "b.log")
+@pytest.fixture
+def agent(cluster, server, relay):
+    """It has joined through the relay, and is stopped."""
+    relay.forge_settings_and_time()
+    agent = cluster.add(Agent, f"agent{len(cluster.nodes)}")
+    start(agent, *AT_RELAY, "--token", new_token(server, "--agent")).stop()
+    return agent
 
 
-def start_agent(url, *flags):
-    before = log().count("node joined the cluster")
-    agent.begin("--server", url, *flags)
-
+def start(agent, *flags):
     def started():
-        assert agent.process.poll() is None, "the agent ended: " + agent.tail()
-        return log().count("node joined the cluster") > before
+        assert agent.running
+        return agent.log().count("node joined the cluster") > before
 
+    before = text_of(agent.log_file).count("node joined the cluster")
+    agent.begin(*flags)
     wait_for("the agent", started)
+    return agent
 
 
-def has_real_settings_and_time():
-    assert json.loads(text_of(agent.data / "agent.json")) == public()["settings"], text_of(agent.data / "agent.json")
-    assert "clock skew" not in log(), "the agent changed its clock"
+def check_settings_and_time(agent, server):
+    assert json.loads(text_of(agent.data / "agent.json")) == server.api.expect(200, "GET", "/skiff/v1/ca")["settings"]
+    assert "clock skew" not in agent.log(), "the agent changed its clock"
 
 
-def an_agent_joins_with_the_real_settings():
-    server.start("--cluster-init", "--agent-token", SECRET)
-    forge_settings_and_time()
-    start_agent(RELAY, "--token", token("--agent"))
-    assert "answer" in relay.history, "the relay was not asked"
-    has_real_settings_and_time()
+def forget_servers(agent):
+    """It would otherwise switch to the real server first."""
+    (agent.data / "servers").unlink(missing_ok=True)
 
 
-def lost_settings_are_replaced_by_the_real_ones():
-    agent.stop()
+def test_an_agent_joins_with_the_real_settings(agent, server, relay):
+    assert "answer" in relay.history
+    check_settings_and_time(agent, server)
+
+
+def test_lost_settings_are_replaced_by_the_real_ones(agent, server):
     (agent.data / "agent.json").unlink()
-    start_agent(RELAY)
-    has_real_settings_and_time()
+    start(agent, *AT_RELAY).stop()
+    check_settings_and_time(agent, server)
 
 
-def the_health_check_does_not_adopt_a_forged_time():
-    agent.stop()
-    (agent.data / "servers").unlink(missing_ok=True)  # or it would switch to the real server first
+def test_the_health_check_does_not_adopt_a_forged_time(agent, server, relay):
+    forget_servers(agent)
     relay.relaying, relay.history = False, []
-    start_agent(RELAY)
+    start(agent, *AT_RELAY)
     wait_for("a connection after a forged answer", lambda: "answer connection" in " ".join(relay.history))
     agent.stop()
-    has_real_settings_and_time()
+    check_settings_and_time(agent, server)
 
 
-def a_forged_refusal_does_not_stop_an_agent():
+def test_a_forged_refusal_does_not_stop_an_agent(cluster, agent, server, relay):
+    forget_servers(agent)
     (agent.data / "pki/kubelet.crt").write_text("")  # so that it asks for a server first
-    relay.status, relay.response = 403, {
-        "kind": "Status",
-        "code": 403,
-        "reason": "Forbidden",
-        "message": "run the attacker's command",
-    }
-    start_agent(RELAY)
-    agent.stop()
-    line = other.refused("--server", RELAY, "--token", token())
-    assert "403" in line and "attacker" not in line + log(), line
-    other.wipe()
+    relay.relaying, relay.status = False, 403
+    relay.response = {"kind": "Status", "code": 403, "reason": "Forbidden", "message": "run the attacker's command"}
+    start(agent, *AT_RELAY).stop()
+    line = cluster["b"].refused(*AT_RELAY, "--token", new_token(server))
+    assert "403" in line and "attacker" not in line + agent.log()
 
 
-def a_joined_agent_does_not_accept_another_ca():
-    other.begin("--agent-token", SECRET)
-    wait_for("the second cluster", lambda: "skiff is ready" in other.tail(100))
-    join = ["--server", f"https://{other.ip}:6443", "--token", SECRET]
-    (agent.data / "servers").unlink(missing_ok=True)
-    ca, kubeconfig = text_of(agent.data / "pki/ca.crt"), text_of(agent.data / "kubeconfig").replace(
-        "client-key-data", "lost"
-    )
+def test_a_joined_agent_does_not_accept_another_ca(agent, server, stranger):
+    forget_servers(agent)
+    ca = text_of(agent.data / "pki/ca.crt")
+    kubeconfig = text_of(agent.data / "kubeconfig").replace("client-key-data", "lost")
+    (agent.data / "pki/kubelet.crt").write_text("")
     (agent.data / "pki/node.crt").write_text("")
     for ca_text, kubeconfig_text, reason in (
         (ca, "", "does not match"),
@@ -178,45 +160,21 @@ def a_joined_agent_does_not_accept_another_ca():
     ):
         (agent.data / "pki/ca.crt").write_text(ca_text)
         (agent.data / "kubeconfig").write_text(kubeconfig_text)
-        line = agent.refused(*join)
-        assert reason in line
+        assert reason in agent.refused(*join_at(stranger, SECRET))
     (agent.data / "pki/ca.crt").write_text(ca)
-    start_agent(f"https://{server.ip}:6443", "--token", SECRET)
-    agent.stop()
+    start(agent, *join_at(server, SECRET)).stop()
 
 
-def a_secret_with_a_hash_accepts_only_that_ca():
+def test_a_secret_with_a_hash_accepts_only_that_ca(agent, server, stranger):
     digest = hashlib.sha256(ssl.PEM_cert_to_DER_cert(text_of(server.data / "pki/ca.crt"))).hexdigest()
+    token = f"skiff10::{digest}::shared:{SECRET}"
     shutil.rmtree(agent.data / "pki")
-    flags = ["--node-name", "new", "--token", f"skiff10::{digest}::shared:{SECRET}"]
-    line = agent.refused("--server", f"https://{other.ip}:6443", *flags)
-    assert "does not match the token" in line
-    line = agent.refused("--server", f"https://{server.ip}:6443", *flags[:-1], flags[-1] + "x")
-    assert "did not prove" in line
-    start_agent(f"https://{server.ip}:6443", *flags)
-    agent.stop()
+    agent.name = "new"
+    assert "does not match the token" in agent.refused(*join_at(stranger, token))
+    assert "did not prove" in agent.refused(*join_at(server, token + "x"))
+    start(agent, *join_at(server, token)).stop()
 
 
-def a_joining_server_ignores_a_forged_time():
-    other.stop()
-    other.wipe()
-    forge_settings_and_time()
-    relay.relaying = True
-    other.start("--server", RELAY, "--token", token())
-
-
-sys.exit(
-    harness.run_steps(
-        "join trust",
-        [
-            an_agent_joins_with_the_real_settings,
-            lost_settings_are_replaced_by_the_real_ones,
-            the_health_check_does_not_adopt_a_forged_time,
-            a_forged_refusal_does_not_stop_an_agent,
-            a_joined_agent_does_not_accept_another_ca,
-            a_secret_with_a_hash_accepts_only_that_ca,
-            a_joining_server_ignores_a_forged_time,
-        ],
-        testbed,
-    )
-)
+@pytest.mark.isolated
+def test_a_joining_server_ignores_a_forged_time(cluster, server, relay):
+    cluster["b"].start(*AT_RELAY, "--token", new_token(server))

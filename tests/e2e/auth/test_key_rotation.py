@@ -5,268 +5,212 @@ import json
 import pathlib
 import re
 import shutil
-import subprocess
 
-import harness
-from harness import check, wait_for
-from multinode import Agent, TestCluster
-from x509 import Caller, issue, openssl
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
+import sandbox
+import tools
+from api import Api, tls_context
+from clusters import Cluster, http_status, join_at, new_token
+from common import ROOT, run, wait_for
+from manifests import manifest
+from nodes import Server
+from x509 import RSA_KEY, issue, key_pair, new_certificate, openssl
 
-GUIDE = (harness.ROOT / "docs/guides/certificates.md").read_text()
-blocks = re.findall(r"^<!-- run by: e2e.key_rotation -->\n```\n(.*?)^```", GUIDE, re.M | re.S)
 LIGHT = ["--disable", "network,proxy,dns,ingress"]
 SECRET = "chosen-before-the-rotation"
-testbed = TestCluster(flags=LIGHT, agents="c")
-a, b, c = (testbed.servers[n] for n in "abc")
-offline = testbed.servers["d"] = Agent(testbed, "d", 4)
-work = testbed.directory
-seen = {}
 
 
-def run_block(*machines):
-    """Runs the guide's next block on each machine and returns the last output."""
-    before, restart, after = blocks.pop(0).partition("systemctl restart skiff\n")
+class Guide:
+    """The blocks of commands that have not run yet, and their working directory with the supplied keys."""
 
-    def shell(machine, text):
-        done = subprocess.run(
-            ["bash", "-ec", text.replace("/var/lib/skiff", str(machine.data))], cwd=work, capture_output=True, text=True
-        )
-        assert done.returncode == 0, f"{text}: {done.stderr}"
-        return done.stdout
+    def __init__(self):
+        text = (ROOT / "docs/guides/certificates.md").read_text()
+        self.blocks = re.findall(r"^<!-- run by: e2e.key_rotation -->\n```\n(.*?)^```", text, re.M | re.S)
+        self.work = work = sandbox.directory()
+        for name, issuer in ("root", []), ("intermediate", ["-CA", work / "root.crt", "-CAkey", work / "root.key"]):
+            flags = ["-days", 1000, "-addext", "keyUsage=critical,keyCertSign", *issuer]
+            new_certificate(work / name, "/CN=" + name, *flags, key=RSA_KEY)
+        openssl("genrsa", "-traditional", "-out", work / "tokens.key", 2048)
 
-    for machine in machines:
-        output = shell(machine, before)
-        if restart:
-            machine.stop()
-            machine.start(seconds=60)
-    for line in after.splitlines():
-        a.kubectl(*line.split()[1:])
-    return output
+    def run_block(self, *nodes):
+        """Runs the next block on each node and returns the last output."""
+        before, restart, after = self.blocks.pop(0).partition("systemctl restart skiff\n")
+        for node in nodes:
+            output = run("bash", "-ec", before.replace("/var/lib/skiff", str(node.data)), cwd=self.work).stdout
+            if restart:
+                node.restart()
+        for line in after.splitlines():
+            nodes[0].kubectl(*line.split()[1:])
+        return output
 
-
-def copy_to_b(pattern):
-    for file in (a.data / "pki").glob(pattern):
-        shutil.copy(file, b.data / "pki")
-
-
-def join_flags(token):
-    return ["--server", f"https://{a.ip}:6443", "--token", token]
+    def admin_of(self, ca):
+        return key_pair(issue(self.work / ca, self.work / f"{ca}-admin", "/O=system:masters/CN=x"))
 
 
-def new_token(*flags):
-    return testbed.command("token", "create", *flags).stdout.strip()
+class Workload:
+    """A pod on the agent c, and a client that has read the pod's CA file and token only once."""
+
+    def __init__(self, cluster):
+        self.cluster, api = cluster, cluster["a"].api
+        container = {"name": "web", "image": "skiff/demo", "imagePullPolicy": "Never"}
+        api.create(manifest("Pod", "web", spec={"nodeName": "c", "hostNetwork": True, "containers": [container]}))
+        self.container = api.wait_ready("web")["status"]["containerStatuses"][0]["containerID"]
+        self.ca, self.token = cluster["a"].write("first-ca.crt", self.read("ca.crt")), self.read("token")
+
+    def read(self, name):
+        state = pathlib.Path(self.cluster["c"].state)
+        return next(state.glob(f"volumes/pods/*/volumes/*/kube-api-access-*/{name}")).read_text()
+
+    def check(self):
+        a = self.cluster["a"]
+        wait_for_kubelet(a, "c")
+        wait_for("the pod's log", lambda: http_status(a, "/api/v1/namespaces/default/pods/web/log") == 200)
+        assert a.api.get("pod", "web")["status"]["containerStatuses"][0]["containerID"] == self.container
+        for server in self.cluster.servers:
+            Api(server.api.url, tls_context(self.ca), self.token).expect(200, "GET", "/api")
+        # Go builds certificate chains differently from OpenSSL.
+        a.kubectl("get", "--raw", "/api")
+        flags = ["--server", a.api.url, "--certificate-authority", self.ca, "--token", self.token]
+        run(tools.kubectl(), "--kubeconfig", "/dev/null", *flags, "get", "--raw", "/api")
 
 
-def pod_file(name):
-    return next(pathlib.Path(c.state).glob(f"volumes/pods/*/volumes/*/kube-api-access-*/{name}"))
+@pytest.fixture(scope="module")
+def guide():
+    return Guide()
 
 
-def wait_for_kubelet(name):
-    wait_for(f"the kubelet of {name}", lambda: a.get(f"/api/v1/nodes/{name}/proxy/healthz")[0] == 200, 90)
+@pytest.fixture(scope="module")
+def cluster(guide):
+    """Only the server a runs."""
+    cluster = Cluster(*LIGHT, servers="ab", agents="cd")
+    guide.run_block(cluster["a"])
+    cluster["a"].start("--cluster-init", "--agent-token", SECRET).api.wait("serviceaccount", "default")
+    return cluster
 
 
-def cluster_works():
-    """Also for a client that read the pod's CA file and token only once."""
-    wait_for_kubelet("c")
-    wait_for("the pod's log", lambda: a.kubectl("logs", "web", ok=False).returncode == 0, 60)
-    status = json.loads(a.kubectl("get", "pod", "web", "-o", "json").stdout)["status"]["containerStatuses"][0]
-    assert seen.setdefault("container", status["containerID"]) == status["containerID"], "the container was restarted"
-    for server in a, b:
-        Caller(server.ip, token=seen["token"], ca=work / "first-ca.crt").expect(200, "GET", "/api")
-    done = subprocess.run(
-        [
-            harness.tools_dir() / "kubectl",
-            "--server",
-            f"https://{a.ip}:6443",
-            "--certificate-authority",
-            work / "first-ca.crt",
-            "--token",
-            seen["token"],
-            "--kubeconfig",
-            "/dev/null",
-            "get",
-            "--raw",
-            "/api",
-        ],
-        capture_output=True,
-        text=True,
-    )
-    assert done.returncode == 0, done.stderr
+def wait_for_kubelet(server, name):
+    wait_for(f"the kubelet of {name}", lambda: http_status(server, f"/api/v1/nodes/{name}/proxy/healthz") == 200)
 
 
-def unusable_keys_are_refused():
-    pki = a.data / "pki"
-    pki.mkdir(parents=True)
-    openssl(
-        "req",
-        "-x509",
-        "-newkey",
-        "rsa:1024",
-        "-nodes",
-        "-subj",
-        "/CN=weak",
-        "-keyout",
-        pki / "ca.key",
-        "-out",
-        pki / "ca.crt",
-    )
-    line = a.refused()
-    assert "ca.key" in line and "RSA with 2048" in line, line
-    a.wipe()
+def test_unusable_keys_are_refused():
+    server = Server(*LIGHT)
+    (server.data / "pki").mkdir()
+    new_certificate(server.data / "pki/ca", "/CN=weak", key=["-newkey", "rsa:1024", "-nodes"])
+    line = server.refused()
+    assert "ca.key" in line and "RSA with 2048" in line
 
 
-def start_with_supplied_keys():
-    for name, more in ("root", []), ("intermediate", ["-CA", work / "root.crt", "-CAkey", work / "root.key"]):
-        openssl(
-            "req",
-            "-x509",
-            "-newkey",
-            "rsa:2048",
-            "-nodes",
-            "-subj",
-            "/CN=" + name,
-            "-days",
-            1000,
-            "-keyout",
-            work / f"{name}.key",
-            "-out",
-            work / f"{name}.crt",
-            "-addext",
-            "keyUsage=critical,keyCertSign",
-            *more,
-        )
-    openssl("genrsa", "-traditional", "-out", work / "tokens.key", 2048)
-    run_block(a)
-    a.start("--cluster-init", "--agent-token", SECRET, seconds=60)
-    b.start(*join_flags(new_token()), seconds=60)
-    seen["old join token"] = new_token("--agent")
-    for agent in c, offline:
-        agent.begin(*join_flags(seen["old join token"]), *LIGHT)
-        wait_for_kubelet(agent.name)
-    offline.stop()
-    overrides = json.dumps({"spec": {"nodeName": "c", "hostNetwork": True}})
-    a.kubectl("run", "web", "--image=skiff/demo", "--image-pull-policy=Never", "--overrides", overrides)
-    wait_for("the pod", lambda: "Running" in a.kubectl("get", "pod", "web").stdout, 90)
-    shutil.copy(pod_file("ca.crt"), work / "first-ca.crt")
-    seen["token"] = pod_file("token").read_text()
-    seen["cluster"] = json.loads(a.get("/skiff/v1/ca")[1])["cluster"]
-    cluster_works()
+def test_the_roots_other_certificates_cannot_log_in(cluster, guide):
+    for ca, status in ("root", 401), ("intermediate", 200):
+        cluster["a"].api.as_user(**guide.admin_of(ca)).expect(status, "GET", "/api")
 
 
-def the_roots_other_certificates_cannot_log_in():
-    Caller(a.ip, issue(work / "root", work / "sibling", "/O=system:masters/CN=x")).expect(401, "GET", "/api")
-    Caller(a.ip, issue(work / "intermediate", work / "old-admin", "/O=system:masters/CN=x")).expect(200, "GET", "/api")
-
-
-def tokens_verify_with_the_supplied_key():
+def test_tokens_verify_with_the_supplied_key(cluster, guide):
     def decoded(text):
         return base64.urlsafe_b64decode(text + "==")
 
-    message, _, signature = seen["token"].rpartition(".")
-    (work / "message").write_text(message)
+    api, work = cluster["a"].api, guide.work
+    message, _, signature = api.token("default").rpartition(".")
     (work / "signature").write_bytes(decoded(signature))
-    openssl("dgst", "-sha256", "-prverify", work / "tokens.key", "-signature", work / "signature", work / "message")
-    (key,) = json.loads(a.get("/openid/v1/jwks")[1])["keys"]
+    run(*"openssl dgst -sha256 -prverify tokens.key -signature signature".split(), input=message, cwd=work)
+    (key,) = json.loads(api.text("/openid/v1/jwks"))["keys"]
     header = json.loads(decoded(message.partition(".")[0]))
-    assert (header["alg"], header["kid"]) == ("RS256", key["kid"]) and key["alg"] == "RS256", header
-    assert decoded(key["n"]).hex().upper() in openssl("rsa", "-in", work / "tokens.key", "-noout", "-modulus"), key
+    assert (header["alg"], header["kid"]) == ("RS256", key["kid"]) and key["alg"] == "RS256"
+    assert decoded(key["n"]).hex().upper() in openssl("rsa", "-in", work / "tokens.key", "-noout", "-modulus")
 
 
-def trust_the_new_ca():
-    run_block(a)
-    copy_to_b("new-ca*")
-    seen["new CA"] = (a.data / "pki/new-ca.crt").read_text()
-    run_block(a, b)
-    cluster_works()
+def trust_the_new_ca(cluster, guide, workload):
+    a, b = cluster.servers
+    guide.run_block(a)
+    for file in a.data.glob("pki/new-ca*"):
+        shutil.copy(file, b.data / "pki")
+    new_ca = (a.data / "pki/new-ca.crt").read_text()
+    guide.run_block(a, b)
+    workload.check()
+    return new_ca
 
 
-def sign_with_the_new_ca():
-    run_block(a, b)
-    offline.begin("--server", f"https://{a.ip}:6443", *LIGHT)  # it knows only the old CA
-    for agent in c, offline:
-        for name in "node", "kubelet":
-            wait_for(
-                f"a new {name}.crt on {agent.name}",
-                lambda: "skiff-ca-" in openssl("x509", "-in", agent.data / f"pki/{name}.crt", "-noout", "-issuer"),
-                150,
-            )
-    assert "skiff-ca-" in run_block(c), "the guide's check fails"
-    wait_for("the new CA in the pod", lambda: seen["new CA"] in pod_file("ca.crt").read_text(), 90)
-    cluster_works()
+def sign_with_the_new_ca(cluster, guide, workload, new_ca):
+    a, b, c, offline = cluster
+    guide.run_block(a, b)
+    offline.begin(*join_at(a), *LIGHT)  # it knows only the old CA
+    for file in (agent.data / f"pki/{name}.crt" for agent in (c, offline) for name in ("node", "kubelet")):
+        wait_for(f"a new {file}", lambda: "skiff-ca-" in openssl("x509", "-in", file, "-noout", "-issuer"), 150)
+    assert "skiff-ca-" in guide.run_block(c)
+    wait_for("the new CA in the pod", lambda: new_ca in workload.read("ca.crt"))
+    workload.check()
 
 
-def drop_the_old_ca():
-    run_block(a, b)
-    cluster_works()
-    wait_for_kubelet("d")
-    old = Caller(a.ip, work / "old-admin")
+def drop_the_old_ca(cluster, guide, workload, new_ca):
+    a, b, c, _ = cluster
+    old = guide.admin_of("intermediate")
+    a.api.as_user(**old).expect(200, "GET", "/api")
+    guide.run_block(a, b)
+    workload.check()
+    wait_for_kubelet(a, "d")
     for server in a, b:
-        old.expect(401, "GET", "/api", host=server.ip)
-    wait_for("the agent to drop the old CA", lambda: old.send("GET", "/pods", port=10250, host=c.ip)[0] == 401, 60)
-    wait_for(
-        "only the new CA in the ConfigMap",
-        lambda: a.kubectl(
-            "-n",
-            "kube-system",
-            "get",
-            "configmap",
-            "extension-apiserver-authentication",
-            "-o",
-            "jsonpath={.data.client-ca-file}",
-            ok=False,
-        ).stdout
-        == seen["new CA"],
-    )
-    assert json.loads(a.get("/skiff/v1/ca")[1])["cluster"] == seen["cluster"], "the cluster's ID changed"
+        server.api.as_user(**old).expect(401, "GET", "/api")
+    kubelet = Api(f"https://{c.ip}:10250")
+    wait_for("the agent to drop the old CA", lambda: kubelet.as_user(**old).request("GET", "/pods").status == 401)
+    system = a.api.in_namespace("kube-system")
+    system.wait("configmap", "extension-apiserver-authentication", lambda one: one["data"]["client-ca-file"] == new_ca)
 
 
-def an_agent_joins_again_with_its_key():
-    offline.stop()
+def join_again_with_the_same_key(agent, server, old_token):
+    agent.stop()
     for name in "kubeconfig", "pki/node.crt":
-        (offline.data / name).unlink()
-    assert "does not match the token" in offline.refused(*join_flags(seen["old join token"])), "the old join token works"
-    prefix = new_token("--agent").rpartition("::")[0]
-    offline.begin(*join_flags(f"{prefix}::shared:{SECRET}"), *LIGHT)
-    wait_for_kubelet("d")
-    offline.stop()
+        (agent.data / name).unlink()
+    assert "does not match the token" in agent.refused(*join_at(server, old_token))
+    prefix = new_token(server, "--agent").rpartition("::")[0]
+    agent.begin(*join_at(server, f"{prefix}::shared:{SECRET}"), *LIGHT)
+    wait_for_kubelet(server, agent.name)
+    agent.stop()
 
 
-def rotate_the_service_account_key():
-    run_block(a)
-    copy_to_b("new-service-account.key")
+def rotate_the_service_account_key(cluster, guide, workload):
+    a, b = cluster.servers
+    guide.run_block(a)
+    shutil.copy(a.data / "pki/new-service-account.key", b.data / "pki")
     for _ in "accept", "sign":
-        run_block(a, b)
-        assert len(json.loads(b.get("/openid/v1/jwks")[1])["keys"]) == 2, "not both keys are published"
-        cluster_works()
-    old, seen["token"] = seen["token"], a.kubectl("create", "token", "default").stdout.strip()
-    run_block(a, b)
-    cluster_works()
-    Caller(a.ip, token=old).expect(401, "GET", "/api")
-    assert not blocks, f"commands of the guide were not run: {blocks}"
+        guide.run_block(a, b)
+        assert len(json.loads(b.api.text("/openid/v1/jwks"))["keys"]) == 2
+        workload.check()
+    old, workload.token = workload.token, a.api.token("default")
+    guide.run_block(a, b)
+    workload.check()
+    a.api.as_user(old).expect(401, "GET", "/api")
 
 
-def a_joining_server_receives_the_files():
-    testbed.command("server", "remove", "b")
-    wait_for("the end of b", lambda: b.process.poll() is not None)
-    harness.remove_files(b.state, b.data)
-    b.start(*join_flags(new_token()), seconds=60)
+def replace_the_second_server(cluster):
+    a, b = cluster.servers
+    a.skiff("server", "remove", "b")
+    wait_for("the end of b", lambda: not b.running)
+    b.remove()
+    b.start(*cluster.join_flags())
     for name in "ca.crt", "ca-cross.crt", "cluster-id":
-        assert (b.data / "pki" / name).read_text() == (a.data / "pki" / name).read_text(), name + " differs"
+        assert (b.data / "pki" / name).read_text() == (a.data / "pki" / name).read_text(), name
 
 
-STEPS = [
-    unusable_keys_are_refused,
-    start_with_supplied_keys,
-    the_roots_other_certificates_cannot_log_in,
-    tokens_verify_with_the_supplied_key,
-    trust_the_new_ca,
-    sign_with_the_new_ca,
-    drop_the_old_ca,
-    an_agent_joins_again_with_its_key,
-    rotate_the_service_account_key,
-    a_joining_server_receives_the_files,
-]
-raise SystemExit(harness.run_steps("key_rotation", STEPS, testbed))
+@pytest.mark.full
+@pytest.mark.isolated
+def test_the_guide_rotates_the_ca_and_the_service_account_key(cluster, guide):
+    a, b, c, offline = cluster
+    b.start(*cluster.join_flags())
+    old_token = new_token(a, "--agent")
+    for agent in c, offline:
+        agent.begin(*join_at(a, old_token), *LIGHT)
+        wait_for_kubelet(a, agent.name)
+    offline.stop()
+    workload = Workload(cluster)
+    workload.check()
+    identity = a.api.expect(200, "GET", "/skiff/v1/ca")["cluster"]
+
+    new_ca = trust_the_new_ca(cluster, guide, workload)
+    sign_with_the_new_ca(cluster, guide, workload, new_ca)
+    drop_the_old_ca(cluster, guide, workload, new_ca)
+    assert a.api.expect(200, "GET", "/skiff/v1/ca")["cluster"] == identity
+    join_again_with_the_same_key(offline, a, old_token)
+    rotate_the_service_account_key(cluster, guide, workload)
+    assert not guide.blocks
+    replace_the_second_server(cluster)

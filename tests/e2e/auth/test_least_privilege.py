@@ -1,176 +1,128 @@
 """Narrow permissions do not imply wider ones: mirror pods, CSR and ResourceClaim statuses, and the encryption status."""
-import base64
-import json
-import subprocess
-import sys
+import pytest
 
-from harness import check, enter_namespace, fetch_kubectl, run_steps
-from rest import RestCluster
+import seeds
+from manifests import RBAC, binding, manifest, owned_by
+from nodes import API_ONLY, Server
+from x509 import CSRS
 
-RBAC = "/apis/rbac.authorization.k8s.io/v1"
-CSRS = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
-CLAIMS = "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims"
+PODS = "/api/v1/namespaces/default/pods"
 
 
-def named(name, **fields):
-    return {"metadata": {"name": name}, **fields}
+@pytest.fixture(scope="module")
+def api_server():
+    return Server(*API_ONLY).with_users("jane").start()
 
 
-def main():
-    fetch_kubectl()
-    enter_namespace()
-    cluster = RestCluster(["jane"])
-    expect = cluster.expect
+@pytest.fixture(scope="module")
+def api(api_server):
+    return api_server.api
 
-    def grant(verb, resource):
-        name = resource.replace("/", "-")
-        expect(
-            201,
-            "POST",
-            RBAC + "/clusterroles",
-            named(name, rules=[{"apiGroups": ["*"], "resources": [resource], "verbs": [verb]}]),
-        )
-        expect(
-            201,
-            "POST",
-            RBAC + "/clusterrolebindings",
-            named(name, roleRef={"kind": "ClusterRole", "name": name}, subjects=[{"kind": "User", "name": "jane"}]),
-        )
 
-    def node_restriction():
-        def as_node(status, method, path, body=None, node="one"):
-            headers = {"Impersonate-User": "system:node:" + node, "Impersonate-Group": "system:nodes"}
-            expect(status, method, path + "?dryRun=All", body, headers=headers)
+@pytest.fixture(scope="module")
+def node(api):
+    return api.create(manifest("Node", "one"))
 
-        def mirror(owners, **spec):
-            return {
-                "metadata": {
-                    "name": "a",
-                    "annotations": {"kubernetes.io/config.mirror": "a"},
-                    "ownerReferences": owners,
-                },
-                "spec": {"nodeName": "one", "containers": [{"name": "a", "image": "a"}], **spec},
-            }
 
-        pods = "/api/v1/namespaces/default/pods"
-        node = expect(201, "POST", "/api/v1/nodes", named("one"))
-        owner = {"apiVersion": "v1", "kind": "Node", "name": "one", "uid": node["metadata"]["uid"], "controller": True}
-        as_node(403, "POST", pods, mirror([]))
-        for change in {"uid": "a"}, {"controller": False}, {"blockOwnerDeletion": True}, {"apiVersion": "a.io/v1"}:
-            as_node(403, "POST", pods, mirror([owner | change]))
-        as_node(403, "POST", pods, mirror([owner], resourceClaims=[{"name": "a", "resourceClaimTemplateName": "a"}]))
-        for status, volume in (
+@pytest.fixture
+def nodes_are_admins(api, node):
+    """The restrictions also hold for what a role grants."""
+    api.create({**binding("nodes", "cluster-admin", ""), "subjects": [{"kind": "Group", "name": "system:nodes"}]})
+    yield
+    api.delete("clusterrolebinding", "nodes")
+
+
+def grant(api, verb, resource):
+    name, rule = resource.replace("/", "-"), {"apiGroups": ["*"], "resources": [resource], "verbs": [verb]}
+    api.apply(manifest("ClusterRole", name, RBAC + "/v1", rules=[rule]), binding(name, name, "jane"))
+
+
+def as_node(api, status, method, path, body=None, node="one"):
+    api.impersonating("system:node:" + node, "system:nodes").expect(status, method, path + "?dryRun=All", body)
+
+
+def mirror(metadata, **spec):
+    metadata = {"name": "a", "annotations": {"kubernetes.io/config.mirror": "a"}, **metadata}
+    return {"metadata": metadata, "spec": {"nodeName": "one", "containers": [{"name": "a", "image": "a"}], **spec}}
+
+
+def test_a_mirror_pod_must_be_owned_by_its_node(api, node):
+    as_node(api, 403, "POST", PODS, mirror({}))
+    for change in {"uid": "a"}, {"controller": False}, {"blockOwnerDeletion": True}, {"apiVersion": "a.io/v1"}:
+        as_node(api, 403, "POST", PODS, mirror(owned_by(node, **{"controller": True, **change})))
+
+
+def test_a_mirror_pod_has_no_resource_claims(api, node):
+    claims = [{"name": "a", "resourceClaimTemplateName": "a"}]
+    as_node(api, 403, "POST", PODS, mirror(owned_by(node, controller=True), resourceClaims=claims))
+
+
+@pytest.mark.parametrize("status, volume", [
             (201, {"cinder": {"volumeID": "a"}}),
             (201, {"projected": {"sources": [{"downwardAPI": {}}]}}),
             (403, {"cinder": {"volumeID": "a", "secretRef": {"name": "a"}}}),
             (403, {"csi": {"driver": "a"}}),
             (403, {"glusterfs": {"endpoints": "a", "path": "a"}}),
             (403, {"projected": {"sources": [{}]}}),
-        ):
-            as_node(status, "POST", pods, mirror([owner], volumes=[{"name": "a", **volume}]))
-
-        # The restrictions also hold for what a role grants.
-        role, nodes = {"kind": "ClusterRole", "name": "cluster-admin"}, [{"kind": "Group", "name": "system:nodes"}]
-        expect(201, "POST", RBAC + "/clusterrolebindings", named("nodes", roleRef=role, subjects=nodes))
-        expect(201, "POST", pods, mirror([]))
-        as_node(201, "POST", pods + "/a/eviction", named("a"))
-        as_node(403, "POST", pods + "/a/eviction", named("a"), node="two")
-        as_node(403, "DELETE", pods + "/a", node="")
-        pod = expect(200, "GET", pods + "/a")
-        del pod["metadata"]["resourceVersion"]
-        pod["spec"]["containers"][0]["image"] = "b"
-        as_node(403, "PUT", pods + "/a", pod)
-        leases = "/apis/coordination.k8s.io/v1/namespaces/{}/leases"
-        as_node(403, "POST", leases.format("default"), named("one"))
-        pool = {"name": "a", "generation": 1, "resourceSliceCount": 1}
-        for path, spec in (
-            (leases.format("kube-node-lease"), {}),
-            ("/apis/storage.k8s.io/v1/csinodes", {"drivers": []}),
-            ("/apis/resource.k8s.io/v1/resourceslices", {"nodeName": "one", "driver": "a.io", "pool": pool}),
-        ):
-            expect(201, "POST", path, named("one", spec=spec))
-            as_node(200, "DELETE", path + "/one")
-            as_node(403, "DELETE", path + "/one", node="two")
-        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1"}}}
-        as_node(403, "POST", "/api/v1/namespaces/default/persistentvolumeclaims", named("a", spec=claim))
-
-    def csr_conditions_require_sign():
-        pem = subprocess.run(
-            [
-                "openssl",
-                "req",
-                "-new",
-                "-newkey",
-                "ec",
-                "-pkeyopt",
-                "ec_paramgen_curve:P-256",
-                "-nodes",
-                "-keyout",
-                cluster.data / "csr.key",
-                "-subj",
-                "/CN=a",
-            ],
-            check=True,
-            capture_output=True,
-        ).stdout
-        spec = {"request": base64.b64encode(pem).decode(), "signerName": "example.com/a", "usages": ["client auth"]}
-        expect(201, "POST", CSRS, named("a", spec=spec))
-        failed = {"status": {"conditions": [{"type": "Failed", "status": "True"}]}}
-        grant("patch", "certificatesigningrequests/status")
-        expect(200, "PATCH", CSRS + "/a/status", {}, user="jane")
-        expect(403, "PATCH", CSRS + "/a/status", failed, user="jane")
-        grant("sign", "signers")
-        expect(200, "PATCH", CSRS + "/a/status", failed, user="jane")
-
-    def claim_status_requires_the_selected_node():
-        grant("patch", "resourceclaims/status")
-        grant("associated-node:patch", "resourceclaims/driver")
-        device = {"driver": "example.com", "pool": "a", "device": "a"}
-        for operator, status in ("In", 200), ("NotIn", 422):
-            name = operator.lower()
-            expect(
-                201,
-                "POST",
-                CLAIMS,
-                named(name, spec={"devices": {"requests": [{"name": "a", "exactly": {"deviceClassName": "a"}}]}}),
-            )
-            term = {"matchFields": [{"key": "metadata.name", "operator": operator, "values": ["one"]}]}
-            allocation = {
-                "devices": {"results": [{"request": "a", **device}]},
-                "nodeSelector": {"nodeSelectorTerms": [term]},
-            }
-            expect(200, "PATCH", f"{CLAIMS}/{name}/status", {"status": {"allocation": allocation}})
-            expect(
-                status,
-                "PATCH",
-                f"{CLAIMS}/{name}/status",
-                {"status": {"devices": [device]}},
-                headers={
-                    "Impersonate-User": "jane",
-                    "Impersonate-Extra-authentication.kubernetes.io%2Fnode-name": "one",
-                },
-            )
-
-    def encryption_status_omits_the_command():
-        keys = expect(200, "GET", "/skiff/v1/encryption")["from"]
-        cluster.stop()
-        cluster.flags += ["--encryption-keys-command", f"env TOKEN=canary cat {keys}"]
-        cluster.start()
-        status = expect(200, "GET", "/skiff/v1/encryption")
-        assert status["source"] == "command" and "canary" not in json.dumps(status), status
-
-    return run_steps(
-        "least_privilege",
-        [
-            cluster.start,
-            node_restriction,
-            csr_conditions_require_sign,
-            claim_status_requires_the_selected_node,
-            encryption_status_omits_the_command,
-        ],
-        cluster,
-    )
+], ids=str)
+def test_the_volumes_of_a_mirror_pod_refer_to_no_objects(api, node, status, volume):
+    as_node(api, status, "POST", PODS, mirror(owned_by(node, controller=True), volumes=[{"name": "a", **volume}]))
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+def test_a_node_evicts_only_its_own_pods_and_changes_none(api, nodes_are_admins):
+    pod = api.expect(201, "POST", PODS, mirror({}))
+    for node, status in ("one", 201), ("two", 403):
+        as_node(api, status, "POST", PODS + "/a/eviction", {"metadata": {"name": "a"}}, node)
+    as_node(api, 403, "DELETE", PODS + "/a", node="")
+    del pod["metadata"]["resourceVersion"]
+    pod["spec"]["containers"][0]["image"] = "b"
+    as_node(api, 403, "PUT", PODS + "/a", pod)
+    api.delete("pod", "a", gracePeriodSeconds=0)
+
+
+def test_a_node_deletes_only_its_own_objects(api, nodes_are_admins):
+    devices = {"nodeName": "one", "driver": "a.io", "pool": {"name": "a", "generation": 1, "resourceSliceCount": 1}}
+    for kind, spec in ("leases", {}), ("csinodes", {"drivers": []}), ("resourceslices", devices):
+        path = api.path(kind, namespace="kube-node-lease")
+        api.post(path, "one", spec=spec)
+        as_node(api, 200, "DELETE", path + "/one")
+        as_node(api, 403, "DELETE", path + "/one", node="two")
+
+
+def test_a_node_creates_no_claims_and_no_leases_in_other_namespaces(api, nodes_are_admins):
+    as_node(api, 403, "POST", api.path("leases"), {"metadata": {"name": "one"}})
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1"}}}
+    as_node(api, 403, "POST", api.path("pvc"), manifest("PersistentVolumeClaim", "a", spec=claim))
+
+
+def test_csr_conditions_require_sign(api):
+    spec = {"request": seeds.signing_request(), "signerName": "example.com/a", "usages": ["client auth"]}
+    api.post(CSRS, "a", spec=spec)
+    jane, failed = api.as_user("jane"), {"status": {"conditions": [{"type": "Failed", "status": "True"}]}}
+    grant(api, "patch", "certificatesigningrequests/status")
+    jane.expect(200, "PATCH", CSRS + "/a/status", {})
+    jane.expect(403, "PATCH", CSRS + "/a/status", failed)
+    grant(api, "sign", "signers")
+    jane.expect(200, "PATCH", CSRS + "/a/status", failed)
+
+
+@pytest.mark.parametrize("operator, status", [("In", 200), ("NotIn", 422)])
+def test_claim_status_requires_the_selected_node(api, node, operator, status):
+    grant(api, "patch", "resourceclaims/status")
+    grant(api, "associated-node:patch", "resourceclaims/driver")
+    claims, name = api.path("resourceclaims"), operator.lower()
+    api.post(claims, name, spec={"devices": {"requests": [{"name": "a", "exactly": {"deviceClassName": "a"}}]}})
+    device = {"driver": "example.com", "pool": "a", "device": "a"}
+    term = {"matchFields": [{"key": "metadata.name", "operator": operator, "values": ["one"]}]}
+    allocation = {"devices": {"results": [{"request": "a", **device}]}, "nodeSelector": {"nodeSelectorTerms": [term]}}
+    api.expect(200, "PATCH", f"{claims}/{name}/status", {"status": {"allocation": allocation}})
+    headers = {"Impersonate-User": "jane", "Impersonate-Extra-authentication.kubernetes.io%2Fnode-name": "one"}
+    api.expect(status, "PATCH", f"{claims}/{name}/status", {"status": {"devices": [device]}}, headers)
+
+
+@pytest.mark.isolated
+def test_the_encryption_status_omits_the_command(api_server, api):
+    keys = api.expect(200, "GET", "/skiff/v1/encryption")["from"]
+    api_server.restart("--encryption-keys-command", f"env TOKEN=canary cat {keys}")
+    status = api.expect(200, "GET", "/skiff/v1/encryption")
+    assert status["source"] == "command" and "canary" not in str(status)

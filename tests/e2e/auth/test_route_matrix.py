@@ -1,12 +1,17 @@
 """Requests every route that skiff adds to port 6443, and every route of the kubelet, as every kind of identity.
 A route that appears in the sources but not in these tables fails the test."""
+import pathlib
 import re
-import sys
 
-from harness import ROOT, Cluster, check, enter_namespace, fetch_kubectl, run_steps, wait_for
-from x509 import NEW_KEY, Caller, issue, node_subject, openssl, signing_request
+import pytest
 
-HOST = "127.0.0.1"
+from api import Api
+from clusters import http_status, new_token
+from common import ROOT, wait_for
+from manifests import RBAC, binding, manifest
+from nodes import Server
+from x509 import issue, key_pair, new_certificate, node_subject, signing_request
+
 UNAUTHENTICATED = {"anonymous", "wrong token", "other CA"}
 EVERYONE = UNAUTHENTICATED | {
     "agent token",
@@ -32,7 +37,7 @@ API_ROUTES = [
     *(("GET", path, URL_READERS | {"monitoring"}, 200) for path in ("/flagz", "/statusz")),
     ("GET", "/skiff/v1/ca", EVERYONE, 200),
     ("GET", "/skiff/v1/token-proofs", EVERYONE, 200),
-    ("POST", "/skiff/v1/join", set(), None),  # takes its credential from the body: credentials_in_the_body
+    ("POST", "/skiff/v1/join", set(), None),  # takes its credential from the body; see below
     ("POST", "/skiff/v1/node-certificate", EVERYONE, 422),  # the same
     ("GET", "/skiff/v1/status", URL_READERS | {"server"}, 200),
     ("DELETE", "/skiff/v1/servers/absent", ADMIN, 404),
@@ -90,60 +95,56 @@ KUBELET_ROUTES = [
 # Path prefixes that are only used for routing and authorization.
 PREFIXES = {"/", "/skiff/v1/", "/skiff/"}
 
-fetch_kubectl()
-enter_namespace()
-cluster = Cluster(flags=["--cluster-init", "--node-name", "one", "--disable", "network,proxy,dns,ingress,scheduler"])
-callers = {}
-tokens = {}
+API, KUBELET = "https://127.0.0.1:6443", "https://127.0.0.1:10250"
 
 
-def start():
-    cluster.start(60)
-    work, ca = cluster.data, cluster.data / "pki/ca"
-    for role, flags in ("agent", ["--agent"]), ("server", []):
-        tokens[role] = (
-            cluster.skiff_command("token", "create", "--data-dir", str(work), *flags).stdout.strip().split("::")[2]
-        )
-    cluster.kubectl("create", "serviceaccount", "robot")
-    for name, rule in ("urls", "--non-resource-url=*"), (
-        "nodes",
-        "--resource=nodes/proxy,nodes/stats,nodes/metrics,nodes/log",
-    ):
-        cluster.kubectl("create", "clusterrole", name, "--verb=get", rule)
-        cluster.kubectl("create", "clusterrolebinding", name, "--clusterrole", name, "--user", name)
-    openssl(
-        "req", "-x509", *NEW_KEY, "-subj", "/CN=skiff-ca", "-keyout", work / "foreign.key", "-out", work / "foreign.crt"
-    )
-    callers.update(
-        {
-            "anonymous": Caller(HOST),
-            "wrong token": Caller(HOST, token="abcdef.0123456789abcdef"),
-            "other CA": Caller(
-                HOST,
-                issue(
-                    work / "foreign",
-                    work / "forged",
-                    "/O=system:masters/O=skiff:servers/O=system:nodes/CN=system:node:two",
-                ),
-            ),
-            "agent token": Caller(HOST, token=tokens["agent"]),
-            "server token": Caller(HOST, token=tokens["server"]),
-            "service account": Caller(HOST, token=cluster.kubectl("create", "token", "robot").stdout.strip()),
-            "user": Caller(HOST, issue(ca, work / "user", "/CN=jane")),
-            "node": Caller(HOST, issue(ca, work / "node", node_subject("two"))),
-            "URL reader": Caller(HOST, issue(ca, work / "urls", "/CN=urls")),
-            "node reader": Caller(HOST, issue(ca, work / "nodes", "/CN=nodes")),
-            "server": Caller(HOST, work / "pki/peer"),
-            "kubelet client": Caller(HOST, work / "pki/node-api-user"),
-            "monitoring": Caller(HOST, issue(ca, work / "monitoring", "/O=system:monitoring/CN=prometheus")),
-            "admin": Caller(HOST, work / "pki/admin"),
-        }
-    )
-    assert set(callers) == EVERYONE, "an identity has no credentials"
-    wait_for("the kubelet", lambda: callers["admin"].send("GET", "/api/v1/nodes/one/proxy/healthz")[0] == 200, 60)
+@pytest.fixture(scope="module")
+def server():
+    server = Server("--cluster-init", "--disable", "network,proxy,dns,ingress,scheduler", name="one").start()
+    server.expected_refusal = "."  # refusals are the point of this test
+    nodes = {"apiGroups": [""], "resources": ["nodes/proxy", "nodes/stats", "nodes/metrics", "nodes/log"]}
+    for name, rule in ("urls", {"nonResourceURLs": ["*"]}), ("nodes", nodes):
+        role = manifest("ClusterRole", name, RBAC + "/v1", rules=[{"verbs": ["get"], **rule}])
+        server.api.create(role, binding(name, name, name))
+    server.api.create(manifest("ServiceAccount", "robot"))
+    wait_for("the kubelet", lambda: http_status(server, "/api/v1/nodes/one/proxy/healthz") == 200)
+    return server
 
 
-def every_route_is_listed():
+@pytest.fixture(scope="module")
+def credentials(server):
+    """The arguments of Api.as_user() for each identity."""
+
+    def issued(name, subject, ca=server.data / "pki/ca"):
+        return key_pair(issue(ca, server.files / name, subject))
+
+    foreign = new_certificate(server.files / "foreign", "/CN=skiff-ca")
+    return {
+        "anonymous": {},
+        "wrong token": {"token": "abcdef.0123456789abcdef"},
+        "other CA": issued("forged", "/O=system:masters/O=skiff:servers/O=system:nodes/CN=system:node:two", foreign),
+        "agent token": {"token": new_token(server, "--agent").split("::")[2]},
+        "server token": {"token": new_token(server).split("::")[2]},
+        "service account": {"token": server.api.token("robot")},
+        "user": issued("user", "/CN=jane"),
+        "node": issued("node", node_subject("two")),
+        "URL reader": issued("urls", "/CN=urls"),
+        "node reader": issued("nodes", "/CN=nodes"),
+        "server": key_pair(server.data / "pki/peer"),
+        "kubelet client": key_pair(server.data / "pki/node-api-user"),
+        "monitoring": issued("monitoring", "/O=system:monitoring/CN=prometheus"),
+        "admin": key_pair(server.data / "pki/admin"),
+    }
+
+
+@pytest.fixture(scope="module")
+def callers(credentials):
+    """A client for each URL and identity."""
+    assert set(credentials) == EVERYONE
+    return {url: {name: Api(url).as_user(**one) for name, one in credentials.items()} for url in (API, KUBELET)}
+
+
+def test_every_route_is_listed():
     def literals(pattern, files):
         return {found for file in files for found in re.findall(pattern, file.read_text())}
 
@@ -168,28 +169,20 @@ def every_route_is_listed():
         assert len(found) > 10 and not missing, f"routes without a row in this test: {missing}"
 
 
-def run_matrix(routes, port):
-    wrong = []
-    for method, path, allowed, expected in routes:
-        for name, caller in callers.items():
-            status, text = caller.send(method, path, {} if method == "POST" else None, port)
-            refused = status in (401, 403)
-            if refused == (name in allowed) or (not refused and expected not in (None, status)):
-                wrong.append(f"{name}: {method} {path}: {status} {text[:100].strip()}")
-    assert not wrong, "\n".join(wrong)
+@pytest.mark.parametrize("url, method, path, allowed, expected", [
+    *(pytest.param(API, *row, id=f"api {row[0]} {row[1]}") for row in API_ROUTES),
+    *(pytest.param(KUBELET, *row, id=f"kubelet {row[0]} {row[1]}") for row in KUBELET_ROUTES),
+])
+def test_a_route_admits_only_its_callers(callers, url, method, path, allowed, expected):
+    for name, caller in callers[url].items():
+        response = caller.request(method, path, {} if method == "POST" else None)
+        if response.status == 101:
+            caller.close()
+        assert (response.status not in (401, 403)) == (name in allowed), name
+        assert name not in allowed or expected in (None, response.status), name
 
 
-def api_routes():
-    run_matrix(API_ROUTES, 6443)
-
-
-def kubelet_routes():
-    run_matrix(KUBELET_ROUTES, 10250)
-
-
-def other_spellings_and_methods_serve_nothing():
-    """Permission for one path or method must not reach the handler of another."""
-    for path in (
+@pytest.mark.parametrize("path", [
         "/skiff/v1/ca/../state",
         "/skiff/v1/ca/%2e%2e/state",
         "/skiff/v1/join/../encryption",
@@ -205,15 +198,14 @@ def other_spellings_and_methods_serve_nothing():
         "/skiff/v1/servers/one",
         "/healthz/../skiff/v1/state",
         "/skiff/raft/v1/../../v1/state",
-    ):
-        for name in "anonymous", "node", "URL reader":
-            status, text = callers[name].send("GET", path)
-            assert 400 <= status < 500, f"{name}: GET {path}: {status} {text[:100]}"
-    for method in "PUT", "PATCH", "DELETE":
-        for path in {path for _, path, _, _ in API_ROUTES}:
-            status, text = callers["admin"].send(method, path)
-            assert 400 <= status < 500, f"{method} {path}: {status} {text[:100]}"
-    for path in (
+])
+def test_another_spelling_serves_nothing(callers, path):
+    """Permission for one path must not reach the handler of another."""
+    for name in "anonymous", "node", "URL reader":
+        callers[API][name].expect(range(400, 500), "GET", path)
+
+
+@pytest.mark.parametrize("path", [
         "/images/layers/../../pods",
         "/images/layers",
         "/imagesx",
@@ -221,51 +213,29 @@ def other_spellings_and_methods_serve_nothing():
         "//images",
         "/metrics/../images",
         "/images/layers/..%2f..%2fpki/ca.key",
-    ):
-        for name in "node", "node reader":
-            status, text = callers[name].send("GET", path, port=10250)
-            assert 400 <= status < 500, f"{name}: GET {path}: {status} {text[:100]}"
+])
+def test_another_spelling_serves_nothing_on_the_kubelet(callers, path):
+    for name in "node", "node reader":
+        callers[KUBELET][name].expect(range(400, 500), "GET", path)
 
 
-def credentials_in_the_body():
-    anonymous = callers["anonymous"]
-    for token, status in (
-        (tokens["agent"], 401),
-        (tokens["server"][:7] + "0" * 16, 401),
-        (tokens["server"], 400),
-    ):  # 400: the rest is missing
-        anonymous.expect(status, "POST", "/skiff/v1/join", {"token": token})
-    cluster.kubectl("create", "-f", "-", stdin='{"apiVersion": "v1", "kind": "Node", "metadata": {"name": "two"}}')
-    for certificate, key, status in (
-        ("node", "node", 200),
-        ("node", "user", 401),
-        ("user", "user", 401),
-        ("forged", "forged", 401),
-        ("pki/admin", "pki/admin", 401),
-    ):
-        anonymous.expect(
-            status,
-            "POST",
-            "/skiff/v1/node-certificate",
-            {
-                "certificate": (cluster.data / f"{certificate}.crt").read_text(),
-                "request": signing_request(cluster.data / f"{key}.key", node_subject("two")),
-            },
-        )
+@pytest.mark.parametrize("method", ["PUT", "PATCH", "DELETE"])
+def test_another_method_serves_nothing(server, method):
+    for _, path, _, _ in API_ROUTES:
+        server.api.expect(range(400, 500), method, path)
 
 
-cluster.check_rights = lambda: None  # refusals are the point of this test
-sys.exit(
-    run_steps(
-        "route_matrix",
-        [
-            start,
-            every_route_is_listed,
-            api_routes,
-            kubelet_routes,
-            other_spellings_and_methods_serve_nothing,
-            credentials_in_the_body,
-        ],
-        cluster,
-    )
-)
+def test_a_join_needs_a_server_token_in_the_body(credentials):
+    agent, server = credentials["agent token"]["token"], credentials["server token"]["token"]
+    for token, status in (agent, 401), (server[:7] + "0" * 16, 401), (server, 400):  # 400: the rest is missing
+        Api().expect(status, "POST", "/skiff/v1/join", {"token": token})
+
+
+@pytest.mark.parametrize("certificate, key", [("node", "node"), ("node", "user"), ("user", "user"), ("other CA", "other CA"), ("admin", "admin")])
+def test_a_renewal_needs_the_nodes_certificate_and_key_in_the_body(server, credentials, certificate, key):
+    server.api.apply(manifest("Node", "two"))
+    body = {
+        "certificate": pathlib.Path(credentials[certificate]["certificate"]).read_text(),
+        "request": signing_request(pathlib.Path(credentials[key]["key"]), node_subject("two")),
+    }
+    Api().expect(200 if certificate == key == "node" else 401, "POST", "/skiff/v1/node-certificate", body)

@@ -1,314 +1,203 @@
 """A tenant with every permission in its namespace gets nothing of an earlier namespace of that name, and no more permissions
 through a HelmChart. tests/unit/apiserver/testdata/old_revisions.txt tests the age of revisions."""
 import base64
-import json
 
-import harness
-from harness import Cluster, busybox_pod, check, wait_for
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = Cluster()
-cluster.flags = cluster.flags_to_retain_volumes()
-cluster.expected_refusal = "persistentvolumes/history"
+from api import ApiError
+from common import wait_for
+from manifests import BUSYBOX, RBAC, binding, busybox_pod, manifest
+from nodes import Server
+
 CANARY = "canary-of-the-first-tenant"
-SECRETS = "/api/v1/namespaces/shop/secrets"
+SHOP = "/api/v1/namespaces/shop"
 CLAIM_SPEC = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-seen = {}
+# In paths, the names in braces are those of the fixture `past`.
+EXACT = "resourceVersion={old}&resourceVersionMatch=Exact"
+WATCH = "watch=1&timeoutSeconds=1&resourceVersion={before}"
+REQUESTS = {
+    "list": ("GET", f"{SHOP}/secrets?{EXACT}"),
+    "get": ("GET", f"{SHOP}/secrets/db?{EXACT}"),
+    "page": ("GET", SHOP + "/secrets?resourceVersion={old}&limit=9"),
+    "watch": ("GET", f"{SHOP}/secrets?{WATCH}"),
+    "continue": ("GET", SHOP + "/secrets?continue=s2.{old}.-1.99999999999.00"),
+    "namespace": ("GET", f"{SHOP}?{EXACT}"),
+    "subresource": ("GET", f"{SHOP}/pods/app/status?{EXACT}"),
+    "events": ("GET", f"/apis/events.k8s.io/v1/namespaces/shop/events?{WATCH}"),
+    "history": ("GET", "/skiff/v1/history?namespace=shop&limit=0"),
+    "history of a secret": ("GET", "/skiff/v1/history?namespace=shop&resource=secrets&name=db"),
+    "history of the namespace": ("GET", "/skiff/v1/history?resource=namespaces&name=shop"),
+    "state": ("GET", "/skiff/v1/state?revision={old}"),
+    "delete": ("DELETE", f"{SHOP}/secrets?{EXACT}&dryRun=All"),
+    "undo": ("POST", SHOP + "/pods?dryRun=All&fieldManager=skiff-undo@{old}"),
+}
 
 
-def revision():
-    return json.loads(cluster.kubectl("get", "--raw", "/skiff/v1/store").stdout)["revision"]
+def revision(api):
+    return api.expect(200, "GET", "/skiff/v1/store")["revision"]
 
 
-def run_as(user, *args, document=None):
-    done = cluster.kubectl("--as", user, *args, ok=False, stdin=document and json.dumps(document))
-    return done.stdout + done.stderr
+def has_canary(response):
+    return CANARY in response.text or base64.b64encode(CANARY.encode()) in response.data
 
 
-def has_canary(text):
-    return CANARY in text or base64.b64encode(CANARY.encode()).decode() in text
-
-
-def claim(name, annotations=None, **spec):
-    return {
-        "apiVersion": "v1",
-        "kind": "PersistentVolumeClaim",
-        "spec": {**CLAIM_SPEC, **spec},
-        "metadata": {"name": name, "namespace": "shop", "annotations": annotations or {}},
-    }
+def claim(name, metadata=None, **spec):
+    return manifest("PersistentVolumeClaim", name, metadata=metadata, spec={**CLAIM_SPEC, **spec})
 
 
 def pod_with(name, script, **source):
-    return busybox_pod(
-        name,
-        script,
-        namespace="shop",
-        restartPolicy="Never",
-        volumes=[{"name": "data", **source}],
-        container={"volumeMounts": [{"name": "data", "mountPath": "/data"}]},
+    """By default, its volume is the claim of the same name."""
+    volume = {"name": "data", **(source or {"persistentVolumeClaim": {"claimName": name}})}
+    container = {"volumeMounts": [{"name": "data", "mountPath": "/data"}]}
+    return busybox_pod(name, script, container, restartPolicy="Never", volumes=[volume])
+
+
+def grant(api, user, *resources):
+    """Returns the user's client."""
+    role = manifest("Role", user, RBAC + "/v1", rules=[{"apiGroups": ["*"], "resources": resources, "verbs": ["*"]}])
+    api.apply(role, binding(user, user, user, "RoleBinding", "Role"))
+    return api.impersonating(user)
+
+
+@pytest.fixture(scope="module")
+def server():
+    server = Server(name="node")
+    server.flags += server.kubelet_config(imageGCHighThresholdPercent=100)  # keeps deleted volumes on a full disk
+    server.expected_refusal = "persistentvolumes/history"
+    return server.start_node()
+
+
+@pytest.fixture(scope="module")
+def past(server):
+    """The namespace changes hands. Returns the revisions before, old and new, and the volumes of the claims app and kept."""
+    past = {"before": revision(server.api)}
+    shop = server.api.create_namespace("shop", annotations={"note": CANARY})
+    shop.create(
+        manifest("Secret", "db", stringData={"word": CANARY}),
+        manifest("ServiceAccount", "app", imagePullSecrets=[{"name": CANARY}]),
+        manifest("Event", "note", message=CANARY, involvedObject={"kind": "Pod", "name": "app", "namespace": "shop"}),
     )
+    for name in "app", "kept":
+        shop.create(claim(name), pod_with(name, f"echo {CANARY} > /data/row; cat /data/row"))
+    for name in "app", "kept":
+        shop.wait_phase(name, "Succeeded")
+        past[name] = shop.get("pvc", name)["spec"]["volumeName"]
+    shop.patch("pv", past["kept"], {"spec": {"persistentVolumeReclaimPolicy": "Retain"}})
+    past["old"] = revision(shop)
+    shop.delete("namespace", "shop")
+    shop.create_namespace("shop")
+    past["new"] = revision(shop)
+    shop.create(manifest("Secret", "own"))
+    return past
 
 
-def grant(namespace, user, *rules):
-    meta = {"apiVersion": "rbac.authorization.k8s.io/v1", "metadata": {"name": user, "namespace": namespace}}
-    cluster.apply(
-        {**meta, "kind": "Role", "rules": [{"apiGroups": ["*"], "resources": list(rules), "verbs": ["*"]}]},
-        {
-            **meta,
-            "kind": "RoleBinding",
-            "subjects": [{"kind": "User", "name": user}],
-            "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": user},
-        },
-    )
+@pytest.fixture(scope="module")
+def shop(server, past):
+    return server.api.in_namespace("shop")
 
 
-def the_namespace_changes_hands():
-    cluster.start()
-    cluster.import_busybox()
-    seen["before"] = revision()
-    cluster.kubectl("create", "namespace", "shop")
-    cluster.kubectl("annotate", "namespace", "shop", "note=" + CANARY)
-    wait_for(
-        "the ServiceAccount", lambda: cluster.kubectl("-n", "shop", "get", "sa", "default", ok=False).returncode == 0
-    )
-    cluster.apply(
-        {
-            "apiVersion": "v1",
-            "kind": "Secret",
-            "metadata": {"name": "db", "namespace": "shop"},
-            "stringData": {"word": CANARY},
-        },
-        {
-            "apiVersion": "v1",
-            "kind": "ServiceAccount",
-            "metadata": {"name": "app", "namespace": "shop"},
-            "imagePullSecrets": [{"name": CANARY}],
-        },
-        {
-            "apiVersion": "v1",
-            "kind": "Event",
-            "metadata": {"name": "note", "namespace": "shop"},
-            "message": CANARY,
-            "involvedObject": {"kind": "Pod", "name": "app", "namespace": "shop"},
-        },
-        claim("data"),
-        pod_with("app", f"echo {CANARY} > /data/row; cat /data/row", persistentVolumeClaim={"claimName": "data"}),
-        claim("kept"),
-        pod_with("kept", f"echo {CANARY} > /data/row", persistentVolumeClaim={"claimName": "kept"}),
-    )
-    cluster.kubectl(
-        "-n", "shop", "wait", "--for=jsonpath={.status.phase}=Succeeded", "pod/app", "pod/kept", "--timeout=90s"
-    )
-    for name in "data", "kept":
-        seen[name] = cluster.json("-n", "shop", "get", "pvc", name)["spec"]["volumeName"]
-    cluster.kubectl("patch", "pv", seen["kept"], "-p", '{"spec": {"persistentVolumeReclaimPolicy": "Retain"}}')
-    seen["old"] = revision()
-    cluster.kubectl("delete", "namespace", "shop", "--timeout=90s")
-    cluster.kubectl("create", "namespace", "shop")
-    wait_for(
-        "the ServiceAccount", lambda: cluster.kubectl("-n", "shop", "get", "sa", "default", ok=False).returncode == 0
-    )
-    grant("shop", "tenant", "*")
-    seen["new"] = revision()
-    cluster.kubectl("-n", "shop", "create", "secret", "generic", "own")
+@pytest.fixture(scope="module")
+def tenant(shop):
+    return grant(shop, "tenant", "*")
 
 
-def earlier_objects_are_not_readable():
-    exact = f"resourceVersion={seen['old']}&resourceVersionMatch=Exact"
-    watch = f"watch=1&timeoutSeconds=1&resourceVersion={seen['before']}"
-    pod = busybox_pod("probe", namespace="shop", serviceAccountName="app")
-    requests = [
-        ("get", "--raw", path)
-        for path in (
-            f"{SECRETS}?{exact}",
-            f"{SECRETS}/db?{exact}",
-            f"{SECRETS}?resourceVersion={seen['old']}&limit=9",
-            f"{SECRETS}?{watch}",
-            f"{SECRETS}?continue=s2.{seen['old']}.-1.99999999999.00",
-            f"/api/v1/namespaces/shop?{exact}",
-            f"/api/v1/namespaces/shop/pods/app/status?{exact}",
-            f"/apis/events.k8s.io/v1/namespaces/shop/events?{watch}",
-            "/skiff/v1/history?namespace=shop",
-            "/skiff/v1/history?namespace=shop&resource=secrets&name=db",
-            "/skiff/v1/history?resource=namespaces&name=shop",
-            f"/skiff/v1/state?revision={seen['old']}",
-        )
-    ]
-    requests += [
-        ("delete", "--raw", f"{SECRETS}?{exact}&dryRun=All"),
-        ("create", "-f", "-", "--dry-run=server", "-o", "json", f"--field-manager=skiff-undo@{seen['old']}"),
-    ]
-    for request in requests:
-        assert has_canary(cluster.kubectl(*request, stdin=json.dumps(pod)).stdout), f"{request} shows nothing to an administrator"
-    exposed = [request for request in requests if has_canary(run_as("tenant", *request, document=pod))]
-    assert not exposed, f"the new tenant reads the canary with {exposed}"
-    assert "Expired" in run_as("tenant", *requests[0])
-    for request in (("logs", "app"), ("logs", "app", "--previous"), ("get", "events", "-o", "json")):
-        assert not has_canary(run_as("tenant", "-n", "shop", *request)), f"the new tenant reads the canary with {request}"
+@pytest.mark.parametrize("method, path", REQUESTS.values(), ids=REQUESTS)
+def test_only_an_administrator_reads_earlier_objects(shop, tenant, past, method, path):
+    body = busybox_pod("probe", serviceAccountName="app") if method == "POST" else None
+    assert has_canary(shop.request(method, path.format(**past), body))
+    assert not has_canary(tenant.request(method, path.format(**past), body))
 
 
-def ordinary_reads_work():
-    grant("shop", "reader", "secrets")
-    output = run_as("reader", "get", "--raw", f"{SECRETS}?watch=1&timeoutSeconds=1&resourceVersion={seen['new']}")
-    assert '"type":"ADDED"' in output and '"name":"own"' in output, output
-    assert '"own"' in run_as("tenant", "get", "--raw", "/skiff/v1/history?namespace=shop&resource=secrets"), "no history of its own"
+@pytest.mark.parametrize("path", ["pods/app/log", "pods/app/log?previous=true", "events"])
+def test_earlier_logs_and_events_are_gone(tenant, path):
+    assert not has_canary(tenant.request("GET", f"{SHOP}/{path}"))
 
 
-def the_same_holds_after_a_restart():
-    cluster.stop()
-    cluster.start()
-    ordinary_reads_work()
-    for query in (
-        f"resourceVersion={seen['old']}&resourceVersionMatch=Exact",
-        f"watch=1&timeoutSeconds=1&resourceVersion={seen['before']}",
-    ):
-        output = run_as("tenant", "get", "--raw", f"{SECRETS}?{query}")
-        assert "Expired" in output and not has_canary(output), output
+@pytest.mark.parametrize("restarted", [False, True], ids=["at once", "after a restart"])
+def test_only_earlier_revisions_have_expired(server, shop, tenant, past, restarted):
+    if restarted:
+        server.restart()
+    event = next(grant(shop, "reader", "secrets").watch("secrets", resourceVersion=past["new"]))
+    assert (event["type"], event["object"]["metadata"]["name"]) == ("ADDED", "own")
+    assert '"own"' in tenant.text("/skiff/v1/history?namespace=shop&resource=secrets")
+    for query in EXACT, WATCH:
+        response = tenant.request("GET", f"{SHOP}/secrets?" + query.format(**past))
+        assert "Expired" in response.text and not has_canary(response)
 
 
-def earlier_volumes_are_not_readable():
-    restore = {"skiff.io/restore-from-volume": seen["data"]}
-    output = run_as("tenant", "create", "-f", "-", document=claim("direct", restore))
-    assert "Forbidden" in output and "persistentvolumes/history" in output, output
-    run_as("tenant", "create", "-f", "-", document=claim("later"))
-    for flags in [], ["--subresource=status"]:
-        run_as(
-            "tenant",
-            "-n",
-            "shop",
-            "patch",
-            "pvc",
-            "later",
-            "-p",
-            json.dumps({"metadata": {"annotations": restore}}),
-            *flags,
-        )
-    template = {"metadata": {"name": "data", "annotations": restore}, "spec": CLAIM_SPEC}
-    for document in (
-        pod_with(
-            "ephemeral",
-            "cat /data/row",
-            ephemeral={"volumeClaimTemplate": {**template, "metadata": {"annotations": restore}}},
-        ),
-        {
-            "apiVersion": "apps/v1",
-            "kind": "StatefulSet",
-            "metadata": {"name": "set", "namespace": "shop"},
-            "spec": {
-                "selector": {"matchLabels": {"a": "b"}},
-                "volumeClaimTemplates": [template],
-                "template": {"metadata": {"labels": {"a": "b"}}, "spec": busybox_pod("set")["spec"]},
-            },
-        },
-        claim("kept", volumeName=seen["kept"]),
-    ):
-        output = run_as("tenant", "create", "-f", "-", document=document)
-        assert output.endswith("created\n"), output
-
-    def warned():
-        return {
-            e["involvedObject"]["name"]
-            for e in cluster.json("-n", "shop", "get", "events")["items"]
-            if e["type"] == "Warning"
-        }
-
-    wait_for("the refusals", lambda: warned() >= {"ephemeral", "set"})
-    for one in cluster.json("-n", "shop", "get", "pvc")["items"]:
-        assert ("skiff.io/restore-from-volume" not in one["metadata"].get("annotations", {})
-            and one["status"]["phase"] != "Bound"), str(one)
-    cluster.apply(
-        claim("restored", restore),
-        pod_with("restored", "cat /data/row", persistentVolumeClaim={"claimName": "restored"}),
-    )
-    wait_for(
-        "an administrator's restore",
-        lambda: CANARY in cluster.kubectl("-n", "shop", "logs", "restored", ok=False).stdout,
-    )
-    assert cluster.json("-n", "shop", "get", "pvc", "kept")["status"]["phase"] == "Pending", "the tenant got the retained volume"
-    output = run_as("tenant", "-n", "shop", "label", "pvc", "restored", "a=b")
-    assert "labeled" in output
-
-
-def chart(namespace, name, kind="HelmChart"):
-    spec = {"chart": "web", "jobImage": "local/busybox:1"} if kind == "HelmChart" else {"valuesContent": "a: b"}
-    return {
-        "apiVersion": "helm.cattle.io/v1",
-        "kind": kind,
-        "metadata": {"name": name, "namespace": namespace},
-        "spec": spec,
+def test_only_an_administrator_restores_earlier_volumes(shop, tenant, past):
+    shop.wait_gone("pv", past["app"])
+    restore = {"annotations": {"skiff.io/restore-from-volume": past["app"]}}
+    with pytest.raises(ApiError, match="Forbidden.*persistentvolumes/history"):
+        tenant.create(claim("direct", restore))
+    tenant.create(claim("later"))
+    for subresource in None, "status":
+        tenant.request("PATCH", shop.path("pvc", "later", subresource=subresource), {"metadata": restore})
+    spec = {
+        "selector": {"matchLabels": {"a": "b"}},
+        "volumeClaimTemplates": [claim("data", restore)],
+        "template": {"metadata": {"labels": {"a": "b"}}, "spec": busybox_pod("set")["spec"]},
     }
-
-
-def job_is_administrator(namespace, name):
-    wait_for(
-        "the Job",
-        lambda: cluster.kubectl("-n", namespace, "get", "job", "helm-install-" + name, ok=False).returncode == 0,
+    ephemeral = {"volumeClaimTemplate": {"metadata": restore, "spec": CLAIM_SPEC}}
+    tenant.create(
+        claim("kept", volumeName=past["kept"]),
+        pod_with("ephemeral", "cat /data/row", ephemeral=ephemeral),
+        manifest("StatefulSet", "set", "apps/v1", spec=spec),
     )
-    return run_as(
-        f"system:serviceaccount:{namespace}:helm-{name}", "auth", "can-i", "get", "secrets", "-n", "default"
-    ).startswith("yes")
+    for name in "ephemeral", "set":
+        assert shop.wait_event(name, text="persistentvolumes/history")["type"] == "Warning"
+    for one in shop.list("pvc"):
+        assert "skiff.io/restore-from-volume" not in one["metadata"].get("annotations", {})
+        assert one["status"]["phase"] != "Bound"
+
+    shop.create(claim("restored", restore), pod_with("restored", "cat /data/row"))
+    wait_for("the restored data", lambda: has_canary(shop.request("GET", SHOP + "/pods/restored/log")))
+    assert shop.get("pvc", "kept")["status"]["phase"] == "Pending", "the tenant got the retained volume"
+    tenant.patch("pvc", "restored", {"metadata": {"labels": {"a": "b"}}})
 
 
-def a_helm_chart_grants_nothing_to_a_tenant():
-    assert "created" in run_as("tenant", "create", "-f", "-", document=chart("shop", "own")), "the tenant cannot create a HelmChart"
-    cluster.apply(chart("shop", "given"))
+def chart(name):
+    return manifest("HelmChart", name, "helm.cattle.io/v1", spec={"chart": "web", "jobImage": BUSYBOX})
+
+
+def job_reads_all_secrets(api, name):
+    api.wait("job", "helm-install-" + name)
+    job = api.impersonating(f"system:serviceaccount:{api.namespace}:helm-{name}")
+    spec = {"resourceAttributes": {"namespace": "default", "verb": "get", "resource": "secrets"}}
+    return job.expect(201, "POST", api.path("selfsubjectaccessreviews"), {"spec": spec})["status"]["allowed"]
+
+
+def test_a_helm_chart_grants_nothing_to_a_tenant(api):
+    grant(api, "tenant", "*").create(chart("own"))
+    api.create(chart("given"))
     for name in "own", "given":
-        assert not job_is_administrator("shop", name), f"the tenant can use the ServiceAccount of HelmChart {name}, which reads all Secrets"
-    wait_for("an explanation", lambda: "NoDefaultPermissions" in cluster.kubectl("-n", "shop", "get", "events").stdout)
-    cluster.kubectl("create", "clusterrolebinding", "helm-shop-own", "--clusterrole=view", "--user=someone")
-    cluster.kubectl("-n", "shop", "delete", "helmchart", "own")
-    cluster.kubectl("get", "clusterrolebinding", "helm-shop-own")
+        api.wait_event(name, "NoDefaultPermissions")
+        assert not job_reads_all_secrets(api, name)
+    foreign = f"helm-{api.namespace}-own"
+    api.create(binding(foreign, "view", "someone"))
+    api.delete("helmchart", "own")
+    assert api.find("clusterrolebinding", foreign)
 
 
-def a_helm_chart_takes_over_nothing():
-    foreign = ("serviceaccount/helm-ci", "configmap/chart-content-ci")
-    for name in foreign:
-        cluster.kubectl("-n", "shop", "create", *name.split("/"))
-    cluster.apply(chart("shop", "ci"))
-    wait_for("an explanation", lambda: "ConfigMapConflict" in cluster.kubectl("-n", "shop", "get", "events").stdout)
-    cluster.kubectl("-n", "shop", "delete", "helmchart", "ci")
-    for item in cluster.json("-n", "shop", "get", *foreign)["items"]:
-        assert "ownerReferences" not in item["metadata"], item
+def test_a_helm_chart_takes_over_nothing(api):
+    foreign = ("ServiceAccount", "helm-ci"), ("ConfigMap", "chart-content-ci")
+    api.create(*(manifest(kind, name) for kind, name in foreign), chart("ci"))
+    api.wait_event("ci", "ConfigMapConflict")
+    api.delete("helmchart", "ci")
+    for kind, name in foreign:
+        assert "ownerReferences" not in api.get(kind, name)["metadata"]
 
 
-def writing_a_helm_chart_needs_the_permissions_of_its_job():
-    cluster.apply(chart("kube-system", "system"))
-    assert job_is_administrator("kube-system", "system"), "a HelmChart in kube-system lacks its permissions"
-    grant("shop", "packager", "helmcharts", "helmchartconfigs")
-    grant("kube-system", "packager", "helmcharts", "helmchartconfigs", "jobs")
-    for namespace, existing in ("shop", "given"), ("kube-system", "system"):
-        for output in (
-            run_as("packager", "create", "-f", "-", document=chart(namespace, "new")),
-            run_as("packager", "create", "-f", "-", document=chart(namespace, existing, "HelmChartConfig")),
-            run_as(
-                "packager",
-                "-n",
-                namespace,
-                "patch",
-                "helmchart",
-                existing,
-                "--type=merge",
-                "-p",
-                '{"spec": {"jobImage": "x"}}',
-            ),
+def test_writing_a_helm_chart_needs_the_permissions_of_its_job(api):
+    system = api.in_namespace("kube-system")
+    config = manifest("HelmChartConfig", "given", "helm.cattle.io/v1", spec={"valuesContent": "a: b"})
+    for admin, more in (api, []), (system, ["jobs"]):
+        admin.create(chart("given"))
+        packager = grant(admin, "packager", "helmcharts", "helmchartconfigs", *more)
+        for request in (
+            ("POST", admin.path("helmcharts"), chart("new")),
+            ("POST", admin.path("helmchartconfigs"), config),
+            ("PATCH", admin.path("helmchart", "given"), {"spec": {"jobImage": "x"}}),
         ):
-            assert "Forbidden" in output and "a HelmChart " in output, output
-
-
-raise SystemExit(
-    harness.run_steps(
-        "tenants",
-        [
-            the_namespace_changes_hands,
-            earlier_objects_are_not_readable,
-            ordinary_reads_work,
-            the_same_holds_after_a_restart,
-            earlier_volumes_are_not_readable,
-            a_helm_chart_grants_nothing_to_a_tenant,
-            a_helm_chart_takes_over_nothing,
-            writing_a_helm_chart_needs_the_permissions_of_its_job,
-        ],
-        cluster,
-    )
-)
+            assert "a HelmChart " in packager.expect(403, *request)["message"]
+    assert job_reads_all_secrets(system, "given")

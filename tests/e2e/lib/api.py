@@ -199,6 +199,11 @@ class Api:
             raise (ApiNotFound if response.status == 404 else ApiError)(f"{method} {path}, want {status}", response)
         return response.body
 
+    def post(self, collection, name, code=201, metadata=None, **fields):
+        """Sends an object without a kind to the path of a collection, and expects that status."""
+        __tracebackhide__ = True
+        return self.expect(code, "POST", collection, {"metadata": {"name": name, **(metadata or {})}, **fields})
+
     def text(self, path):
         response = self.request("GET", path)
         if response.status != 200:

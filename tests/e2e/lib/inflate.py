@@ -14,18 +14,18 @@ import select
 import threading
 import time
 
-import harness
-from harness import Failure, check, wait_for
+from api import CONNECTION_ERRORS
+from common import SANITIZER
+from extensions import DEFINITIONS
 from memory_cgroup import limit_memory
-from rest import RestCluster
-from seeds import FIELDS, NAMES, signing_request
+from nodes import Server
+from seeds import FIELDS, NAMES, create_from_yaml, signing_request
 
 FIELD_BYTES = 900_000  # below the 1 MiB limit of ConfigMaps and Secrets
 MAX_ITEMS = 20_000
 MEMORY_LIMIT = 2 << 30
-HUNG_SECONDS = harness.cpu_limit(4)  # of CPU time; the server is then replaced
+HUNG_SECONDS = 4  # of CPU time; the server is then replaced
 NAMESPACE = "inflated"
-http.client._MAXHEADERS = 1000  # each warning is a header
 
 CONTAINER = "{name: c, image: skiff/demo}"
 RUNNING = (
@@ -46,8 +46,8 @@ WIDGET_SCHEMA = """{type: object, properties: {spec: {type: object, properties: 
     keyed: {type: array, x-kubernetes-list-type: map, x-kubernetes-list-map-keys: [name],
             items: {type: object, required: [name], properties: {name: {type: string}, color: {type: string, default: red}}}}}}}}"""
 WIDGETS = (
-    "{metadata: {name: widgets.inflate.example.com}, spec: {group: inflate.example.com, scope: Namespaced, names: {plural: widgets,"
-    " kind: Widget}, versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: %s}}]}}"
+    "spec: {group: inflate.example.com, scope: Namespaced, names: {plural: widgets,"
+    " kind: Widget}, versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: %s}}]}"
     % WIDGET_SCHEMA
 )
 SEEDS = {
@@ -292,10 +292,10 @@ def loop_seconds(pid):
 class Prober(threading.Thread):
     """Keeps in `longest` the most CPU time that the loop used while one GET was unanswered. Kills a server that hangs."""
 
-    def __init__(self, cluster):
+    def __init__(self, server):
         super().__init__(daemon=True)
-        self.process, self.longest = cluster.process, 0.0
-        self.connection = http.client.HTTPSConnection("127.0.0.1", 6443, context=cluster.tls)
+        self.process, self.longest = server.process, 0.0
+        self.connection = server.api.connect(timeout=None)
         self.start()
 
     def run(self):
@@ -303,71 +303,59 @@ class Prober(threading.Thread):
             os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), -15)
         try:
             while True:
-                self.connection.request("GET", "/api/v1/namespaces/default", headers={"Authorization": "Bearer admin"})
+                self.connection.request("GET", "/api/v1/namespaces/default")
                 sent = now = loop_seconds(self.process.pid)
                 while not select.select([self.connection.sock], [], [], 0.005)[0]:
                     self.longest = max(self.longest, now - sent)
-                    if now - sent > HUNG_SECONDS:
+                    if now - sent > HUNG_SECONDS and not SANITIZER:
                         self.process.kill()
                     now = loop_seconds(self.process.pid)
                 self.connection.getresponse().read()
                 time.sleep(0.02)
-        except (OSError, http.client.HTTPException):
+        except CONNECTION_ERRORS:
             pass  # the server has ended
 
 
 class Inflater:
     def __init__(self):
-        self.cluster = None
-        self.replace_cluster()
-        self.schemas = Schemas(self.cluster.expect(200, "GET", "/openapi/v2")["definitions"])
+        http.client._MAXHEADERS = 1000  # each warning is a header
+        self.server = None
+        self.replace_server()
+        self.schemas = Schemas(self.api.expect(200, "GET", "/openapi/v2")["definitions"])
         self.seeds = {}
         self.numbers = itertools.count()  # of object names
 
-    def replace_cluster(self):
-        if self.cluster:
-            self.cluster.process.kill()
-            self.cluster.process.wait()
-            self.cluster.remove()
-        cluster = self.cluster = RestCluster()
-        del cluster.flags[:2]  # --disable
-        limit_memory(cluster, MEMORY_LIMIT)
-        cluster.start()
-        if harness.SANITIZER:
+    def replace_server(self):
+        if self.server:
+            self.server.kill()
+            self.server.remove()
+        self.server = limit_memory(Server().with_users(), MEMORY_LIMIT).start()
+        if SANITIZER:
             # An Ingress is deleted before the node has listed all its Secrets, which ends the node's right to them.
-            cluster.expected_refusal = r'secrets \\"n\d+\\" is forbidden: User \\"system:node:'
-        self.connection = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=300, context=cluster.tls)
-        pods = f"/api/v1/namespaces/{NAMESPACE}/pods"
-        for path, text in (
-            ("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", WIDGETS),
-            ("/api/v1/namespaces", "{metadata: {name: %s}}" % NAMESPACE),
-            (pods, "{metadata: {name: resident, labels: {app: resident}}, %s}" % SEEDS["pods"]),
-        ):
-            cluster.expect(201, "POST", path, ("---\n" + text).encode(), headers={"Content-Type": "application/yaml"})
-        wait_for(
-            "a running pod", lambda: cluster.expect(200, "GET", pods + "/resident")["status"]["phase"] == "Running", 120
-        )
-        self.prober = Prober(cluster)
+            self.server.expected_refusal = r'secrets \\"n\d+\\" is forbidden: User \\"system:node:'
+        self.api = self.server.api.as_user("admin").create_namespace(NAMESPACE)
+        create_from_yaml(self.api, DEFINITIONS, "widgets.inflate.example.com", WIDGETS)
+        self.api.create("{apiVersion: v1, kind: Pod, metadata: {name: resident, labels: {app: resident}}, %s}" % SEEDS["pods"])
+        self.api.wait_phase("resident", "Running")
+        self.api.wait_condition("crd", "widgets.inflate.example.com", "Established")
+        self.api.wait("gatewayclass", "skiff")
+        self.prober = Prober(self.server)
 
     def send(self, method, path, body=None, kind="application/json"):
-        # The server closes a connection that is idle for two minutes, as during a slow step. request() opens a new one.
-        if self.connection.sock and select.select([self.connection.sock], [], [], 0)[0]:
-            self.connection.close()
-        self.connection.request(method, path, body, {"Authorization": "Bearer admin", "Content-Type": kind})
-        response = self.connection.getresponse()
-        return response.status, response.read()
+        response = self.api.request(method, path, body, {"Content-Type": kind}, timeout=300)
+        return response.status, response.data
 
     def kinds(self):
         by_kind = {}
         for name, schema in self.schemas.definitions.items():
             for gvk in schema.get("x-kubernetes-group-version-kind", []):
                 by_kind[f"{gvk['group']}/{gvk['version']}".lstrip("/"), gvk["kind"]] = {"$ref": "#/definitions/" + name}
-        groups = self.cluster.expect(200, "GET", "/apis")["groups"]
+        groups = self.api.expect(200, "GET", "/apis")["groups"]
         for version in ["v1"] + [
             group["preferredVersion"]["groupVersion"] for group in groups if group["name"] != "events.k8s.io"
         ]:
             root = "/api/v1" if version == "v1" else "/apis/" + version
-            resources = {r["name"]: r for r in self.cluster.expect(200, "GET", root)["resources"]}
+            resources = {r["name"]: r for r in self.api.expect(200, "GET", root)["resources"]}
             for plural, r in resources.items():
                 if {"create", "delete"} <= set(r["verbs"]) and "/" not in plural:
                     collection = root + (f"/namespaces/{NAMESPACE}/" if r["namespaced"] else "/") + plural
@@ -392,15 +380,9 @@ class Inflater:
         if kind.name not in self.seeds:
             fields = SEEDS.get(kind.plural, "")
             if "$CSR" in fields:
-                fields = fields.replace("$CSR", signing_request(self.cluster.data))
-            text = f"---\n{{apiVersion: {kind.api_version}, kind: {kind.name}, metadata: {{name: {NAMES.get(kind.plural, 'sample')}}}, {fields}}}"
-            seed = self.cluster.expect(
-                201,
-                "POST",
-                kind.collection + "?dryRun=All",
-                text.encode(),
-                headers={"Content-Type": "application/yaml"},
-            )
+                fields = fields.replace("$CSR", signing_request())
+            fields = f"apiVersion: {kind.api_version}, kind: {kind.name}, {fields}"
+            seed = create_from_yaml(self.api, kind.collection + "?dryRun=All", NAMES.get(kind.plural, "sample"), fields)
             seed["metadata"] = {"name": seed["metadata"]["name"]}
             if kind.name == "Job":  # generated from the UID
                 del seed["spec"]["selector"], seed["spec"]["template"]["metadata"]
@@ -409,7 +391,7 @@ class Inflater:
 
     def settle(self, cpu_seconds):
         """Waits until the loop is idle or has used that much CPU time."""
-        pid = self.cluster.process.pid
+        pid = self.server.process.pid
         began = before = loop_seconds(pid)
         while before - began < cpu_seconds:
             time.sleep(0.04)
@@ -456,14 +438,14 @@ class Inflater:
         """Calls report(case, status, seconds of the longest stall). The status is a message if the server failed."""
         for case, number in zip(cases, self.numbers):
             self.prober.longest = 0.0
-            log_offset = self.cluster.log_file.stat().st_size
+            log_offset = self.server.log_file.stat().st_size
             try:
                 status = self.exercise(case, number)
-                with open(self.cluster.log_file, "rb") as log:
+                with open(self.server.log_file, "rb") as log:
                     log.seek(log_offset)
                     assert b"unexpected exception" not in log.read(), "an exception was logged"
-            except (Failure, OSError, http.client.HTTPException) as problem:
-                status = f"{problem}; log: {self.cluster.tail(3)[-600:]}"
+            except (AssertionError, *CONNECTION_ERRORS) as problem:
+                status = f"{problem}; log: {self.server.log()[-600:]}"
             report(case, status, self.prober.longest)
             if isinstance(status, str):
-                self.replace_cluster()
+                self.replace_server()

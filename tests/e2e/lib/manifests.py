@@ -36,3 +36,34 @@ def network_policy(name, app, **spec):
 def binding(name, role, user, kind="ClusterRoleBinding", role_kind="ClusterRole"):
     role = {"apiGroup": RBAC, "kind": role_kind, "name": role}
     return manifest(kind, name, RBAC + "/v1", roleRef=role, subjects=[{"kind": "User", "name": user}])
+
+
+def owned_by(owner, **fields):
+    """The metadata of a dependent."""
+    identity = {key: owner["metadata"][key] for key in ("name", "uid")}
+    return {"ownerReferences": [{"apiVersion": owner["apiVersion"], "kind": owner["kind"], **identity, **fields}]}
+
+
+def demo_pod(name, container=None, metadata=None, **spec):
+    """A pod with the label app=NAME that serves its name on PORT. Every node has the image."""
+    main = {"name": "main", "image": "skiff/demo", **(container or {})}
+    spec = {"terminationGracePeriodSeconds": 0, "containers": [main], **spec}
+    return manifest("Pod", name, metadata={"labels": {"app": name}, **(metadata or {})}, spec=spec)
+
+
+def remote_node(name, address, **spec):
+    """A Node without a machine."""
+    status = {"addresses": [{"type": "InternalIP", "address": address}]}
+    return manifest("Node", name, spec={"unschedulable": True, **spec}, status=status)
+
+
+def claim_and_pod(name, script="sleep 1000", metadata=None, **spec):
+    """A PersistentVolumeClaim with further fields, and a pod of the same name that mounts it at /v."""
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}, **spec}
+    claim = manifest("PersistentVolumeClaim", name, metadata=metadata, spec=spec)
+    return claim, pod_with_volume(name, script, persistentVolumeClaim={"claimName": name})
+
+
+def pod_with_volume(name, script="sleep 1000", **source):
+    mount = {"volumeMounts": [{"name": "v", "mountPath": "/v"}]}
+    return busybox_pod(name, script, mount, volumes=[{"name": "v", **source}])

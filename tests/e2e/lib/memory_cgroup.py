@@ -44,3 +44,7 @@ def limit_memory(node, limit):
         swap.write_text("0")
     node.options["preexec_fn"] = lambda: (group / "cgroup.procs").write_text("0")
     return node
+
+
+def peak_kib(pid):
+    return int(re.search(r"VmHWM:\s*(\d+)", text_of(f"/proc/{pid}/status"))[1])

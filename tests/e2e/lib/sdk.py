@@ -1,20 +1,18 @@
 """Builds the programs in configs/examples against the installed SDK."""
-import pathlib
-import subprocess
+import re
 
-ROOT = pathlib.Path(__file__).resolve().parents[3]
+import sandbox
+from common import BUILD, ROOT, run
+
 EXAMPLES = ROOT / "configs/examples"
 
 
-def run(*args):
-    done = subprocess.run([str(w) for w in args], capture_output=True, text=True)
-    assert done.returncode == 0, f"{args}: {done.stdout[-3000:]}{done.stderr[-3000:]}"
-    return done.stdout
-
-
-def build_example(name, home):
-    """Installs the SDK and builds the example in the directory `home`. Returns the program's path."""
-    run("cmake", "--install", ROOT / "build", "--component", "sdk", "--prefix", f"{home}/sdk")
-    run("cmake", "-G", "Ninja", "-S", EXAMPLES / name, "-B", f"{home}/build", f"-DCMAKE_PREFIX_PATH={home}/sdk")
-    run("cmake", "--build", f"{home}/build")
-    return f"{home}/build/{name}"
+def build_example(name):
+    """Installs the SDK, builds the example and returns the program's path."""
+    home = sandbox.directory()
+    run("cmake", "--install", BUILD, "--component", "sdk", "--prefix", home / "sdk")
+    compiler = re.search(r"(?m)^CMAKE_CXX_COMPILER:.*", (BUILD / "CMakeCache.txt").read_text())[0]
+    settings = f"-D{compiler}", f"-DCMAKE_PREFIX_PATH={home}/sdk"
+    run("cmake", "-G", "Ninja", "-S", EXAMPLES / name, "-B", home / "build", *settings)
+    run("cmake", "--build", home / "build", timeout=None)
+    return home / "build" / name

@@ -1,6 +1,8 @@
 """One valid object for each built-in resource."""
 import base64
-import subprocess
+
+import sandbox
+import x509
 
 POD = "{containers: [{name: c, image: i, resources: {limits: {memory: 1Gi}}}], volumes: [{name: v, projected: {sources: []}}], restartPolicy: %s}"
 TEMPLATE = "template: {metadata: {labels: {a: b}}, spec: %s}" % POD
@@ -75,43 +77,37 @@ NAMES = {
 }
 
 
-def signing_request(directory):
+def signing_request():
     """The value for $CSR in FIELDS."""
-    pem = subprocess.run(
-        [
-            "openssl",
-            "req",
-            "-new",
-            "-newkey",
-            "ec",
-            "-pkeyopt",
-            "ec_paramgen_curve:P-256",
-            "-nodes",
-            "-keyout",
-            directory / "csr.key",
-            "-subj",
-            "/CN=a",
-        ],
-        check=True,
-        capture_output=True,
-    ).stdout
-    return base64.b64encode(pem).decode()
+    return base64.b64encode(x509.signing_request(sandbox.directory() / "key", "/CN=a").encode()).decode()
 
 
-def built_in_resources(cluster):
+def send_yaml(api, method, path, fields):
+    """Returns the Response. `fields` are the members of a YAML flow mapping. PATCH is a server-side apply."""
+    kind = "application/apply-patch+yaml" if method == "PATCH" else "application/yaml"
+    return api.request(method, path, f"---\n{{{fields}}}".encode(), {"Content-Type": kind})
+
+
+def create_from_yaml(api, collection, name, fields=""):
+    response = send_yaml(api, "POST", collection, f"metadata: {{name: {name}}}, {fields}")
+    assert response.status == 201, f"{collection}: {response.text}"
+    return response.body
+
+
+def built_in_resources(api):
     """Yields the path of each built-in API version, and each resource or subresource in its discovery document."""
-    definitions = cluster.expect(200, "GET", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions")["items"]
+    definitions = api.expect(200, "GET", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions")["items"]
     other = {crd["spec"]["group"] for crd in definitions} | {"sample.example.com"}
-    groups = [group for group in cluster.expect(200, "GET", "/apis")["groups"] if group["name"] not in other]
+    groups = [group for group in api.expect(200, "GET", "/apis")["groups"] if group["name"] not in other]
     for root in ["/api/v1"] + ["/apis/" + version["groupVersion"] for group in groups for version in group["versions"]]:
-        for resource in cluster.expect(200, "GET", root)["resources"]:
+        for resource in api.expect(200, "GET", root)["resources"]:
             yield root, resource
 
 
-def create_one_object_per_resource(cluster):
-    """`cluster` is a RestCluster. Returns the paths at which the objects and their subresources can be updated."""
-    request, created, paths = signing_request(cluster.data), set(), []
-    for root, resource in built_in_resources(cluster):
+def create_one_object_per_resource(api):
+    """Returns the paths at which the objects and their subresources can be updated."""
+    request, created, paths = signing_request(), set(), []
+    for root, resource in built_in_resources(api):
         if not {"get", "update"} <= set(resource["verbs"]) or resource["name"].endswith("/proxy"):
             continue
         plural, slash, subresource = resource["name"].partition("/")
@@ -121,11 +117,5 @@ def create_one_object_per_resource(cluster):
         if plural not in created:
             created.add(plural)
             fields = FIELDS.get(plural, "").replace("$CSR", request)
-            cluster.expect(
-                201,
-                "POST",
-                collection + "?fieldManager=creator",
-                f"---\n{{metadata: {{name: {name}}}, {fields}}}".encode(),
-                headers={"Content-Type": "application/yaml"},
-            )
+            create_from_yaml(api, collection + "?fieldManager=creator", name, fields)
     return paths

@@ -8,6 +8,7 @@ NODE_CLIENT = "kubernetes.io/kube-apiserver-client-kubelet"
 NODE_SERVING = "kubernetes.io/kubelet-serving"
 USER_CLIENT = "kubernetes.io/kube-apiserver-client"
 NEW_KEY = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
+RSA_KEY = ["-newkey", "rsa:2048", "-nodes"]
 
 
 def openssl(*args):
@@ -38,9 +39,9 @@ def key_pair(stem):
     return {"certificate": f"{stem}.crt", "key": f"{stem}.key"}
 
 
-def new_certificate(stem, subject, *flags):
+def new_certificate(stem, subject, *flags, key=NEW_KEY):
     """Writes STEM.key and STEM.crt, and returns `stem`. Without flags, it is a self-signed CA."""
-    openssl("req", "-x509", *NEW_KEY, "-keyout", f"{stem}.key", "-out", f"{stem}.crt", "-subj", subject, *flags)
+    openssl("req", "-x509", *key, "-keyout", f"{stem}.key", "-out", f"{stem}.crt", "-subj", subject, *flags)
     return stem
 
 
