@@ -1,73 +1,50 @@
 """Servers that joined with a pre-shared token change their addresses, or lose their Raft log."""
-import shutil
+import pytest
 
-import harness
-from harness import check, wait_for
-from multinode import TestCluster, run
-
-harness.fetch_kubectl()
-harness.enter_namespace()
-testbed = TestCluster(flags=["--disable", "kubelet,proxy,ingress", "--token", "chosen-for-the-servers"])
-a, b, c = testbed.servers.values()
+from clusters import MAPS, Cluster, create_eventually, join_at, named, wait_for_endpoints
 
 
-def move(server, number):
+@pytest.fixture(scope="module")
+def cluster():
+    a, b, c = cluster = Cluster("--disable", "kubelet,proxy,ingress", "--token", "chosen-for-the-servers")
+    b.begin(*join_at(a))
+    c.begin(*join_at(a))
+    a.begin("--cluster-init")
+    for server in cluster:
+        server.wait_until_ready()
+    cluster.wait_for_voters()
+    return cluster
+
+
+def move(server, ip):
     server.stop()
-    run("ip", "-n", server.space, "addr", "flush", "dev", "eth0")
-    server.ip = f"10.77.0.{number}"
-    run("ip", "-n", server.space, "addr", "add", f"{server.ip}/24", "dev", "eth0")
+    server.network.sh(f"ip address flush dev eth0 && ip address add {ip}/24 dev eth0")
+    server.ip = ip
+    server.start()
 
 
-def addresses_are_known():
-    testbed.wait_for_voters(seconds=60)
-    wanted = {s.ip for s in testbed.servers.values()}
-    path = "jsonpath={.endpoints[*].addresses[*]}"
-    wait_for(
-        "the endpoints",
-        lambda: set(a.kubectl("get", "endpointslice", "kubernetes", "-o", path).stdout.split()) == wanted,
-        60,
-    )
+def test_leader_moves(cluster):
+    move(cluster.leader(), "10.77.0.21")
+    cluster.wait_for_voters()
+    wait_for_endpoints(cluster["a"], cluster.servers)
 
 
-def three_servers_start():
-    for server in (b, c):
-        server.begin("--server", f"https://{a.ip}:6443")
-    a.start("--cluster-init")
-    testbed.wait_for_voters(seconds=90)
-
-
-def the_leader_moves():
-    leader = testbed.leader()
-    move(leader, 21)
-    leader.start(seconds=60)
-    addresses_are_known()
-
-
-def a_server_moves_while_another_is_down():
+def test_server_moves_while_another_is_down(cluster):
+    a, b, c = cluster
     c.stop()
-    move(b, 22)
-    b.start(seconds=60)
-    wait_for("a write", lambda: b.kubectl("create", "configmap", "written", ok=False).returncode == 0, 60)
-    c.start(seconds=60)
-    addresses_are_known()
+    move(b, "10.77.0.22")
+    create_eventually(b, MAPS, named("written"))
+    c.start()
+    cluster.wait_for_voters()
+    wait_for_endpoints(a, cluster.servers)
 
 
-def a_lost_log_does_not_split_the_cluster():
+def test_lost_log_does_not_split_the_cluster(cluster, tmp_path):
+    a = cluster["a"]
     a.stop()
-    shutil.rmtree(a.data / "raft")
+    log = (a.data / "raft").rename(tmp_path / "raft")
     line = a.refused("--cluster-init")
-    assert "raft is missing" in line and "skiff server remove a" in line, line
-
-
-raise SystemExit(
-    harness.run_steps(
-        "address change",
-        [
-            three_servers_start,
-            the_leader_moves,
-            a_server_moves_while_another_is_down,
-            a_lost_log_does_not_split_the_cluster,
-        ],
-        testbed,
-    )
-)
+    assert "raft is missing" in line and "skiff server remove a" in line
+    log.rename(a.data / "raft")
+    a.start()
+    cluster.wait_for_voters()

@@ -1,22 +1,20 @@
-"""A server and two agents, one of them behind NAT, run configs/examples: logs, exec, cp,
-port-forward and proxies reach pods on each of them. An agent whose certificate has expired can
-renew it."""
-import json
+"""A server and two agents, of which c is behind NAT: logs, exec, cp, port-forward and proxies reach pods on each of them.
+An agent whose certificate has expired can renew it."""
 import os
-import shutil
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
-import harness
-from harness import check, http_get, wait_for
-from multinode import TestCluster, expire
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-if shutil.which("nft") is None:
-    harness.skip("needs nft, to make a router with NAT")
+import tools
+from clusters import PODS, Cluster, expire, join_at, move_out_as_advised, new_token
+from clusters import run_web_example, wait_for_exec, wait_for_kubelet, wait_for_pods
+from common import http_get, wait_for
+from manifests import BUSYBOX
+from x509 import openssl
 
-WEB = (harness.ROOT / "configs" / "examples" / "web.yaml").read_text().replace("replicas: 3", "replicas: 6")
+each_node = pytest.mark.parametrize("node", "abc")
+
 # With a shell and tar, for cp.
 BOX = """
 apiVersion: apps/v1
@@ -31,181 +29,130 @@ spec:
       containers: [{name: box, image: "local/busybox:1", command: [httpd, -f, -p, "8000", -h, /www]}]
 """
 
-testbed = TestCluster(agents="b", behind_nat="c")
-a, b, c = (testbed.servers[n] for n in "abc")
+
+@pytest.fixture(scope="module")
+def cluster():
+    a, b, c = cluster = Cluster(servers="a", agents="b", behind_nat="c")
+    token = new_token(a.start(), "--agent")
+    for agent in b, c:  # the first address is unreachable
+        agent.begin("--server", f"https://10.77.0.99:6443,{a.api.url}", "--token", token)
+    for node in cluster.wait_for_nodes():
+        wait_for_kubelet(a, node)
+        node.load(name=BUSYBOX)
+    return cluster
 
 
-def objects(kind, *more):
-    return json.loads(a.kubectl("get", kind, "-o", "json", *more).stdout)["items"]
+@pytest.fixture(scope="module")
+def server(cluster):
+    return cluster["a"]
 
 
-def is_ready(o):
-    return any(k["type"] == "Ready" and k["status"] == "True" for k in o["status"].get("conditions", []))
+@pytest.fixture(scope="module")
+def boxes(server):
+    """The name of a pod for each node."""
+    server.api.create(BOX)
+    return {pod.node: pod.name for pod in wait_for_pods(server.api, "box", 3)}
 
 
-def all_ready():
-    return sum(map(is_ready, objects("nodes"))) == 3
+def test_import_does_not_bypass_a_running_agent(cluster):
+    refused = cluster["b"].skiff("image", "import", cluster["b"].files / "image.tar", "--kubelet-port", "1", ok=False)
+    assert "another skiff process has locked the image store" in refused.stderr
 
 
-def pods(label):
-    """node -> a pod that is ready there"""
-    return {
-        p["spec"]["nodeName"]: p["metadata"]["name"]
-        for p in objects("pods", "-l", label)
-        if is_ready(p) and "deletionTimestamp" not in p["metadata"]
-    }
+def test_logs_reach_every_node(api):
+    pods = run_web_example(api, 6)
+    assert {pod.node for pod in pods} == set("abc")
+    for pod in pods:
+        wait_for(f"the log of {pod}", lambda: "listening" in api.logs(pod.name))
 
 
-def nodes_join():
-    a.start()
-    token = testbed.command("token", "create", "--agent").stdout.strip()
-    for agent in (b, c):
-        # The first address is unreachable.
-        agent.begin("--server", f"https://10.77.0.99:6443,https://{a.ip}:6443", "--token", token)
-    wait_for("three nodes", all_ready, 60)
-    archive = testbed.directory / "busybox.tar"
-    harness.docker_archive(archive, "local/busybox:1", ["sh"])
-    for name in "abc":
-        testbed.command("image", "import", str(archive), at=name)
-    refused = testbed.command("image", "import", str(archive), "--kubelet-port", "1", at="b", ok=False)
-    assert "another skiff process has locked the image store" in refused.stderr, f"imported behind the node's back: {refused.stderr}"
-    a.kubectl("apply", "-f", "-", stdin=WEB + "---" + BOX)
-    for label in ("app=web", "app=box"):
-        wait_for(f"{label} on three nodes", lambda: len(pods(label)) == 3, 60)
+@each_node
+def test_exec_reaches_the_node(server, boxes, node):
+    assert server.kubectl("exec", "-i", boxes[node], "--", "cat", input=f"to {node}").stdout == f"to {node}"
 
 
-def logs_and_exec_reach_every_node():
-    for node, name in pods("app=web").items():
-        assert "listening" in a.kubectl("logs", name).stdout, f"no log of {name} on {node}"
-    for node, name in pods("app=box").items():
-        done = a.kubectl("exec", "-i", name, "--", "cat", stdin=f"to {node}")
-        assert done.stdout == f"to {node}", f"exec on {node}: {done}"
+@each_node
+def test_files_are_copied_to_the_node_and_back(server, boxes, node, tmp_path):
+    (tmp_path / "big").write_bytes(big := os.urandom(5 << 20))
+    server.kubectl("cp", tmp_path / "big", f"{boxes[node]}:/tmp/big")
+    server.kubectl("cp", f"{boxes[node]}:/tmp/big", tmp_path / "back")
+    assert (tmp_path / "back").read_bytes() == big
 
 
-def files_are_copied_to_every_node():
-    big = os.urandom(5 << 20)
-    here = testbed.directory / "big"
-    here.write_bytes(big)
-    for node, name in pods("app=box").items():
-        a.kubectl("cp", str(here), f"{name}:/tmp/big")
-        a.kubectl("cp", f"{name}:/tmp/big", str(testbed.directory / f"back-{node}"))
-        assert (testbed.directory / f"back-{node}").read_bytes() == big, f"cp changed the file on {node}"
+@each_node
+def test_ports_and_proxies_reach_the_node(server, boxes, node):
+    page = f"{PODS}/{boxes[node]}:8000/proxy/index.html"
+    wait_for("httpd", lambda: server.api.sh(boxes[node], "wget -qO- 127.0.0.1:8000", ok=False))
+    kubectl = [tools.kubectl(), "--kubeconfig", server.kubeconfig, "--server", server.api.url]
+    forward = subprocess.Popen([*kubectl, "port-forward", boxes[node], ":8000"], stdout=subprocess.PIPE, text=True)
+    port = int(forward.stdout.readline().split("127.0.0.1:")[1].split()[0])
+    assert "busybox says hello" in http_get("127.0.0.1", port)[1]
+    forward.terminate()
+    assert "busybox says hello" in server.api.text(page)
+    assert server.api.text(f"/api/v1/nodes/{node}/proxy/healthz") == "ok"
 
 
-def ports_and_proxies_reach_every_node():
-    kubeconfig = str(a.data / "kubeconfig")
-    for node, name in pods("app=box").items():
-        forward = subprocess.Popen(
-            [
-                str(harness.tools_dir() / "kubectl"),
-                "--kubeconfig",
-                kubeconfig,
-                "--server",
-                f"https://{a.ip}:6443",
-                "port-forward",
-                name,
-                ":8000",
-            ],
-            stdout=subprocess.PIPE,
-            text=True,
-        )
-        try:
-            port = int(forward.stdout.readline().split("127.0.0.1:")[1].split()[0])
-            assert "busybox says hello" in http_get("127.0.0.1", port)[1], f"port-forward to {node}"
-        finally:
-            forward.terminate()
-            forward.wait(10)
-        response = a.kubectl("get", "--raw", f"/api/v1/namespaces/default/pods/{name}:8000/proxy/index.html").stdout
-        assert "busybox says hello" in response, f"a pod's proxy on {node}: {response}"
-        assert a.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy/healthz").stdout == "ok", f"proxy to {node}"
-
-
-def tunnels_are_not_used_up():
+@pytest.mark.full
+def test_tunnels_are_not_used_up(server, boxes):
     def listeners():
-        return set(subprocess.check_output(["ss", "-N", a.space, "-Hltn", "src", "127.0.0.1"], text=True).split()[3::5])
+        return set(server.network.sh("ss -Hltn src 127.0.0.1").split()[3::5])
 
     def get(port):
-        return a.get(f"/api/v1/namespaces/default/pods/{name}:{port}/proxy/index.html", timeout=60)[0]
+        return server.api.request("GET", f"{PODS}/{boxes['c']}:{port}/proxy/index.html").status
 
-    name = pods("app=box")["c"]
-    a.kubectl("exec", name, "--", "sh", "-c", "for p in $(seq 9000 9119); do httpd -p $p -h /www; done")
+    server.api.sh(boxes["c"], "for p in $(seq 9000 9119); do httpd -p $p -h /www; done")
     before = listeners()
     # Closed ports end the agent's idle connections faster than it replaces them.
     with ThreadPoolExecutor(130) as pool:
-        statuses = list(pool.map(get, range(8990, 9120)))
-    assert statuses == [503] * 10 + [200] * 120, f"statuses: {statuses}"
+        assert list(pool.map(get, range(8990, 9120))) == [503] * 10 + [200] * 120
     # One may be the kubelet's, whose connections are pooled.
-    wait_for("the listeners to close", lambda: len(listeners() - before) <= 1)
+    wait_for("the listeners to close", lambda: len(listeners() - before) <= 1, 30)
 
 
-def a_tunnel_ends_when_the_node_is_reachable():
-    def nft(rules):
-        subprocess.run(["ip", "netns", "exec", b.space, "nft", rules], check=True)
-
+@pytest.mark.full
+def test_tunnel_ends_when_the_node_is_reachable(cluster, boxes):
     def is_direct():
         """Through the tunnel, the kubelet's client is the agent itself."""
-        a.kubectl("exec", name, "--", "true")
-        rule = subprocess.check_output(["ip", "netns", "exec", b.space, "nft", "list table ip test"], text=True)
-        return "packets 0 " not in rule
+        a.api.exec(boxes["b"], "true")
+        return "packets 0 " not in b.network.sh("nft list table ip test")
 
-    name = pods("app=box")["b"]
+    a, b, _ = cluster
+    rule = f"add rule ip test in ip saddr {a.ip} tcp dport 10250"
     b.stop()
-    nft(
-        "add table ip test; add chain ip test in { type filter hook input priority 0; };"
-        f"add rule ip test in ip saddr {a.ip} tcp dport 10250 reject with tcp reset"
-    )
-    b.begin("--server", f"https://{a.ip}:6443")
-    wait_for("exec through the tunnel", lambda: a.kubectl("exec", name, "--", "true", ok=False).returncode == 0, 40)
+    b.network.nft("table ip test { chain in { type filter hook input priority 0; }; }")
+    b.network.nft(f"{rule} reject with tcp reset")
+    b.begin(*join_at(a))
+    wait_for_exec(a.api, boxes["b"])
     # The server's probes carry no data and are not counted.
-    nft(f"flush chain ip test in; add rule ip test in ip saddr {a.ip} tcp dport 10250 ip length > 200 counter")
-    wait_for("a direct connection", is_direct, 40, 0.5)
+    b.network.nft(f"flush chain ip test in; {rule} ip length > 200 counter")
+    wait_for("a direct connection", is_direct)
 
 
-def agents_reconnect_after_a_server_restart():
-    a.kill()
-    a.start()
-    wait_for("three nodes", all_ready, 60)
-
-    def reached():
-        return all(a.kubectl("exec", name, "--", "true", ok=False).returncode == 0 for name in pods("app=box").values())
-
-    wait_for("exec on every node", reached, 40)
+def test_agents_reconnect_after_a_server_restart(cluster, server, boxes):
+    server.kill()
+    server.start()
+    cluster.wait_for_nodes()
+    for name in boxes.values():
+        wait_for_exec(server.api, name)
 
 
-def a_node_comes_back_after_a_year():
+def test_node_renews_an_expired_certificate(cluster, boxes):
+    a, _, c = cluster
     c.stop()
-    expire(c)
-    c.begin("--server", f"https://{a.ip}:6443")
-    name = pods("app=box")["c"]
-    wait_for("exec on node c", lambda: a.kubectl("exec", name, "--", "true", ok=False).returncode == 0, 40)
-    end = subprocess.run(
-        ["openssl", "x509", "-in", str(c.data / "pki" / "node.crt"), "-noout", "-checkend", "86400"],
-        capture_output=True,
-        text=True,
-    )
-    assert end.returncode == 0, "the certificate was not renewed: " + end.stdout
+    expire(a, c)
+    c.begin(*join_at(a))
+    wait_for_exec(a.api, boxes["c"])
+    openssl("x509", "-in", c.data / "pki/node.crt", "-noout", "-checkend", "86400")
 
 
-def a_node_that_was_removed_needs_a_token():
+@pytest.mark.isolated
+def test_node_that_was_removed_needs_a_token(cluster, boxes):
+    a, _, c = cluster
     c.stop()
-    a.kubectl("delete", "node", "c")
-    expire(c)
-    error = c.refused("--server", f"https://{a.ip}:6443")
+    a.api.delete("node", "c")
+    expire(a, c)
+    error = c.refused(*join_at(a))
     assert "the cluster has no node c any more" in error
-    c.move_out_as_advised(error)
-    c.begin("--server", f"https://{a.ip}:6443", "--token", testbed.command("token", "create", "--agent").stdout.strip())
-    wait_for("node c", lambda: a.get("/api/v1/nodes/c")[0] == 200, 60)
-
-
-STEPS = [
-    nodes_join,
-    logs_and_exec_reach_every_node,
-    files_are_copied_to_every_node,
-    ports_and_proxies_reach_every_node,
-    tunnels_are_not_used_up,
-    a_tunnel_ends_when_the_node_is_reachable,
-    agents_reconnect_after_a_server_restart,
-    a_node_comes_back_after_a_year,
-    a_node_that_was_removed_needs_a_token,
-]
-raise SystemExit(harness.run_steps("agents behind NAT", STEPS, testbed))
+    move_out_as_advised(c, error)
+    c.begin(*cluster.join_flags("--agent"))
+    a.api.wait("node", "c")

@@ -1,52 +1,88 @@
 """The procedures of docs/guides/secrets-encryption.md as written, on three servers with an agent. Each command also runs
 twice at once, on two servers at once, and with the servers killed midway. Afterwards every server restarts, every Secret
-reads and every snapshot restores. With --etcd, the datastore is etcd instead of SQLite and Raft."""
+reads and every snapshot restores."""
 import base64
-import concurrent.futures
-import json
 import os
 import re
 import shutil
 import signal
-import sys
+from concurrent.futures import ThreadPoolExecutor
 
-import harness
-from harness import check, named, wait_for
-from multinode import Agent, Etcd, Server, TestCluster
+import pytest
 
-WITH_ETCD = sys.argv[1:] == ["--etcd"]
-if WITH_ETCD and shutil.which("etcd") is None:
-    harness.skip("needs etcd (Debian's etcd-server)")
-harness.fetch_kubectl()
-harness.enter_namespace()
+import sandbox
+from clusters import PODS, SECRETS, Cluster, create_eventually, named
+from common import ROOT, wait_for
+from nodes import Agent, Server
 
-GUIDE = (harness.ROOT / "docs/guides/secrets-encryption.md").read_text()
-SECRETS = "/api/v1/namespaces/default/secrets"
+pytestmark = pytest.mark.isolated
+each_datastore = pytest.mark.parametrize("datastore", ["raft", pytest.param("etcd", marks=pytest.mark.full)])
+
 STATUS = "/skiff/v1/encryption"
 CANARY = base64.b64encode(b"swordfish").decode()
 
-testbed = TestCluster(["--disable", "kubelet,network,proxy,dns,ingress,helm"])
-etcd = Etcd(testbed) if WITH_ETCD else None
-a, b, c = (testbed.servers[n] for n in "abc")
-spare = testbed.servers["spare"] = Server(testbed, "spare", 4)
-agent = Agent(testbed, "agent", 5)
-members = [a]
-secrets = set()
-snapshots = {}  # the Secrets of each file
-KEPT = testbed.directory / "kept"
-PASSPHRASE = testbed.directory / "passphrase"
+
+class Secrets:
+    """The names of those in the cluster, and of those in each snapshot."""
+
+    def __init__(self):
+        self.names, self.snapshots, self.directory = set(), {}, sandbox.directory()
+
+    def add(self, server, count=1):
+        for _ in range(count):
+            name = f"s{len(self.names)}"
+            create_eventually(server, SECRETS, named(name, data={"v": CANARY}))
+            self.names.add(name)
+
+    def check(self, server, snapshot=None):
+        found = {s["metadata"]["name"] for s in read(server, SECRETS)["items"] if s["data"]["v"] == CANARY}
+        assert found == (self.snapshots[snapshot] if snapshot else self.names)
+
+    def save(self, server, *flags, suffix=""):
+        file = self.directory / f"{len(self.snapshots)}.snapshot{suffix}"
+        server.skiff("snapshot", "save", file, *flags)
+        assert CANARY.encode() not in file.read_bytes()
+        self.snapshots[file] = set(self.names)
+
+    def check_restores(self, spare, server, keys, *flags):
+        """On another machine, which has the server's certificates, and the file `keys` as its generated keys."""
+        spare.remove()
+        spare.flags = spare.flags[:2]  # without etcd
+        shutil.copytree(server.data / "pki", spare.data / "pki")
+        shutil.copy(keys, generated_keys(spare))
+        assert spare.skiff("snapshot", "ls", self.directory, *flags).stdout.count(" yes") == len(self.snapshots)
+        for file in self.snapshots:
+            spare.skiff("snapshot", "restore", file, *flags)
+            self.check(spare.start(), file)
+            spare.kill()
+
+
+@pytest.fixture
+def cluster(datastore):
+    return Cluster("--disable", "kubelet,network,proxy,dns,ingress,helm", servers="a", datastore=datastore).start()
+
+
+@pytest.fixture
+def secrets(cluster):
+    secrets = Secrets()
+    secrets.add(cluster["a"], 70)  # more than one page of a rotation
+    return secrets
+
+
+def grow(cluster):
+    cluster["a"].stop()
+    for name in "bc":
+        cluster.add(Server, name, *cluster.flags)
+    cluster.add(Agent, "agent")
+    cluster.start()
+
+
+def generated_keys(server):
+    return server.data / "pki/encryption.keys"
 
 
 def own_keys(server):
-    return testbed.directory / f"{server.name}.keys"
-
-
-def key_flags(server):
-    return ["--encryption-keys", str(own_keys(server))] if own_keys(server).exists() else []
-
-
-def flags(server):
-    return (["--datastore", Etcd.URL] if etcd else []) + key_flags(server)
+    return server.files / "keys"
 
 
 def add_own_key(servers, key=None):
@@ -56,252 +92,191 @@ def add_own_key(servers, key=None):
     return key
 
 
-def read(server, path):
+def read(server, path, holds=bool):
     def probe():
-        assert server.process.poll() is None, f"{server.name} ended"
-        code, body, _ = server.get(path)
-        return code == 200 and json.loads(body)
+        assert server.running
+        response = server.api.attempt("GET", path, timeout=5)
+        return response.status == 200 and holds(response.body) and response.body
 
-    return wait_for(f"{path} at {server.name}", probe, 60)
-
-
-def finished():
-    return wait_for("the end of the rotation", lambda: (s := read(a, STATUS))["done"] and s, 60)
+    return wait_for(f"{path} at {server}", probe)
 
 
-def waits_for(server):
-    wait_for(f"a wait for {server.name}", lambda: read(a, STATUS)["waitingFor"] == [server.name])
+def finished(cluster):
+    return read(cluster["a"], STATUS, lambda status: status["done"])
 
 
-def add_secrets(server, count=1):
-    connection = server.connect(30)
-    for _ in range(count):
-        name = f"s{len(secrets)}"
-        secret = {"metadata": {"name": name}, "data": {"v": CANARY}}
-        wait_for(name, lambda: server.request("POST", SECRETS, secret, connection=connection)[0] in (201, 409))
-        secrets.add(name)
+def waits_for(cluster, name):
+    read(cluster["a"], STATUS, lambda status: status["waitingFor"] == [name])
 
 
-def check_secrets(server, expected):
-    found = {s["metadata"]["name"] for s in read(server, SECRETS)["items"] if s["data"]["v"] == CANARY}
-    assert found == expected, f"{server.name} differs in {found ^ expected}"
+def check_rotated(cluster, before, root=True):
+    after = finished(cluster)
+    assert after["encrypting"] != before["encrypting"]
+    assert (after["rootKey"] != before["rootKey"]) == root
 
 
-def kill_all():
-    for server in members:
+def kill_all(cluster):
+    for server in cluster.servers:
         server.kill()
 
 
-def restart_all():
-    kill_all()
-    for server in members:
-        server.begin(*flags(server))
-    for server in members:
-        check_secrets(server, secrets)
+def restart_all(cluster, secrets):
+    kill_all(cluster)
+    for server in cluster.servers:
+        server.begin()
+    for server in cluster.servers:
+        secrets.check(server)
 
 
-def save(name, *more, at="a"):
-    testbed.command("snapshot", "save", str(KEPT / name), *more, at=at)
-    assert CANARY.encode() not in (KEPT / name).read_bytes(), "a Secret is not encrypted"
-    snapshots[KEPT / name] = set(secrets)
+def follow_guide(section, server):
+    guide = (ROOT / "docs/guides/secrets-encryption.md").read_text()
+    block = re.search(rf"^## {section}\n.*?^```\n(.*?)^```", guide, re.M | re.S)[1]
+    return [server.skiff(*line.split()[1:]).stdout for line in block.splitlines()][-1]
 
 
-def join_flags(*token_flags):
-    token = testbed.command("token", "create", *token_flags).stdout.strip()
-    return ["--server", f"https://{a.ip}:6443", "--token", token]
-
-
-def join(server):
-    server.start(*flags(server), *join_flags())
-    members.append(server)
-    if not etcd:
-        testbed.wait_for_voters(len(members))
-
-
-def follow_guide(section, at):
-    block = re.search(rf"^## {section}\n.*?^```\n(.*?)^```", GUIDE, re.M | re.S)[1]
-    return [testbed.command(*line.split()[1:], at=at).stdout for line in block.splitlines()][-1]
-
-
-def check_rotated(before, root):
-    after = finished()
-    assert after["encrypting"] != before["encrypting"], f"the data key is the same: {after}"
-    assert (after["rootKey"] != before["rootKey"]) == root, f"{before} became {after}"
-
-
-def overlap_and_kill(verb):
+def overlap_and_kill(cluster, secrets, verb):
     def prepare():
         if verb == "reload":
-            add_own_key(members)
-        return finished()
+            add_own_key(servers)
+        return finished(cluster)
 
+    servers = cluster.servers
     before = prepare()
-    with concurrent.futures.ThreadPoolExecutor(4) as pool:
-        running = [pool.submit(testbed.command, "encryption", verb, at=s.name) for s in [a] + members[:2]]
-        add_secrets(members[-1], 5)
-        save(f"{verb}-{len(members)}.snapshot")
+    with ThreadPoolExecutor() as pool:
+        running = [pool.submit(server.skiff, "encryption", verb) for server in (servers[0], *servers[:2])]
+        secrets.add(servers[-1], 5)
+        secrets.save(servers[0])
         for command in running:
             command.result()
-    check_rotated(before, verb != "rotate")
+    check_rotated(cluster, before, verb != "rotate")
     before = prepare()
-    # The command is this one request, and the servers do the rest.
-    code, _, body = members[-1].request("POST", f"{STATUS}/{verb}", timeout=30)
-    assert code == 200, body
-    restart_all()
-    check_rotated(before, verb != "rotate")
+    servers[-1].api.expect(200, "POST", f"{STATUS}/{verb}")  # the command is this request; the servers do the rest
+    restart_all(cluster, secrets)
+    check_rotated(cluster, before, verb != "rotate")
 
 
-def one_server():
-    KEPT.mkdir()
-    PASSPHRASE.write_text("correct horse battery staple\n")
-    if etcd:
-        wait_for("etcd", etcd.is_healthy)
-    a.start(*flags(a))
-    add_secrets(a, 70)  # more than one page of a rotation
-    save("first.snapshot.age", "--passphrase-file", str(PASSPHRASE))
+def check_that_the_agent_gets_a_secret(cluster):
+    container = {"name": "main", "image": "skiff/demo", "envFrom": [{"secretRef": {"name": "s0"}}]}
+    create_eventually(cluster["a"], PODS, named("reader", spec={"nodeName": "agent", "containers": [container]}))
+    cluster["a"].api.wait_phase("reader", "Running")
 
 
-def a_lost_root_key_is_named_and_not_replaced():
-    root = finished()["rootKey"]
+@each_datastore
+def test_lost_root_key_is_named_and_not_replaced(cluster, secrets, tmp_path):
+    a, root = cluster["a"], finished(cluster)["rootKey"]
     a.stop()
-    file = a.data / "pki/encryption.keys"
-    moved = file.rename(testbed.directory / "moved")
-    line = a.refused(*flags(a))
-    assert f"root key {root} is missing" in line and not file.exists(), line
-    moved.rename(file)
+    moved = generated_keys(a).rename(tmp_path / "moved")
+    assert f"root key {root} is missing" in a.refused()
+    assert not generated_keys(a).exists()
+    moved.rename(generated_keys(a))
+    secrets.check(a.start())
 
 
-def three_servers_and_an_agent():
-    a.start(*(flags(a) or ["--cluster-init"]))
-    join(b)
-    join(c)
-    agent.begin(*join_flags("--agent"))
-    read(a, "/api/v1/nodes/agent")
-
-
-def generated_keys_with_a_server_down_and_one_joining():
+def rotate_with_a_server_down_and_one_joining(cluster, secrets, spare):
+    a, b, c = cluster.servers
     c.stop()
-    before = finished()
-    follow_guide("Rotate the data key", "b")
-    check_rotated(before, False)
-    output = follow_guide("Rotate a generated root key", "b")
-    assert "waiting for server c" in output and f"{before['rootKey']}: still needed" in output, output
-    waits_for(c)
-    spare.start(*flags(spare), *join_flags())
-    c.start(*flags(c))
-    check_rotated(before, True)
-    add_secrets(c)
-    check_secrets(spare, secrets)
-    if not etcd:
-        testbed.wait_for_voters(4)
+    before = finished(cluster)
+    follow_guide("Rotate the data key", b)
+    check_rotated(cluster, before, root=False)
+    output = follow_guide("Rotate a generated root key", b)
+    assert "waiting for server c" in output and f"{before['rootKey']}: still needed" in output
+    waits_for(cluster, "c")
+    spare.start(*cluster.join_flags())
+    c.start()
+    check_rotated(cluster, before)
+    secrets.add(c)
+    secrets.check(spare)
+    if not cluster.etcd:
+        cluster.wait_for_voters(4)
     spare.stop()
-    wait_for("the removal", lambda: testbed.command("server", "remove", "spare", ok=False).returncode == 0)
-    spare.wipe()
+    wait_for("the removal", lambda: a.skiff("server", "remove", "spare", ok=False).returncode == 0)
 
 
-def own_keys_reach_one_server_late():
-    for server in members:
-        (server.data / "pki/encryption.keys").rename(own_keys(server))
-    restart_all()
-    line = spare.refused(*flags(spare), *join_flags())
-    assert "lacks the root key" in line
-    before = finished()
+@each_datastore
+def test_generated_keys_are_rotated_on_one_server_and_then_on_three(cluster, secrets):
+    a, spare = cluster["a"], cluster.spare()
+    for verb in "rotate", "rotate-root":
+        if not cluster.etcd:  # it uses SQLite until it grows
+            overlap_and_kill(cluster, secrets, verb)
+    grow(cluster)
+    rotate_with_a_server_down_and_one_joining(cluster, secrets, spare)
+    for verb in "rotate", "rotate-root":
+        overlap_and_kill(cluster, secrets, verb)
+    check_that_the_agent_gets_a_secret(cluster)
+    kill_all(cluster)
+    secrets.check_restores(spare, a, generated_keys(a))
+
+
+def give_one_server_the_key_late(cluster, secrets):
+    a, b, c = cluster.servers
+    before = finished(cluster)
     key = add_own_key([a, b])
-    follow_guide("Rotate your own keys", "b")
-    waits_for(c)
-    add_secrets(a)
-    check_secrets(c, secrets)
+    follow_guide("Rotate your own keys", b)
+    waits_for(cluster, "c")
+    secrets.add(a)
+    secrets.check(c)
     add_own_key([c], key)
-    check_rotated(before, True)
+    check_rotated(cluster, before)
 
 
-def a_server_that_lost_the_new_key_recovers_on_sighup():
-    before, old = finished(), own_keys(c).read_text()
+def recover_a_server_that_lost_the_new_key(cluster, secrets):
+    a, b, c = cluster.servers
+    before, old = finished(cluster), own_keys(c).read_text()
     key = add_own_key([a, c])
-    testbed.command("encryption", "reload")
-    waits_for(b)
+    a.skiff("encryption", "reload")
+    waits_for(cluster, "b")
     c.stop()
     own_keys(c).write_text(old)
     add_own_key([b], key)
-    check_rotated(before, True)
-    add_secrets(a)
-    if etcd:
-        assert "is missing" in c.refused(*flags(c)), "it started without the key"
+    check_rotated(cluster, before)
+    secrets.add(a)
+    if cluster.etcd:
+        assert "is missing" in c.refused()
         add_own_key([c], key)
-        c.begin(*flags(c))
+        c.begin()
     else:
-        c.begin(*flags(c))
-        wait_for("the error", lambda: "failed to apply Raft entry" in c.tail(50))
-        wait_for("the API", lambda: c.get(STATUS + "?local=true")[0] == 200)
+        c.begin()
+        wait_for("the error", lambda: "failed to apply Raft entry" in c.log())
+        read(c, STATUS + "?local=true")
         add_own_key([c], key)
         c.process.send_signal(signal.SIGHUP)
-    check_secrets(c, secrets)
+    secrets.check(c)
 
 
-def keys_that_are_not_needed_can_be_removed():
-    before = finished()
-    key = add_own_key(members)
+def remove_unneeded_keys(cluster, secrets, backup):
+    a, before = cluster["a"], finished(cluster)
+    key = add_own_key(cluster.servers)
     a.process.send_signal(signal.SIGHUP)
     unneeded = f"{before['rootKey']}: no longer needed"
-    wait_for("the new root key", lambda: unneeded in testbed.command("encryption", "status").stdout)
-    kill_all()
-    shutil.copy(own_keys(a), own_keys(spare))
-    for server in members:
+    wait_for("the new root key", lambda: unneeded in a.skiff("encryption", "status").stdout)
+    kill_all(cluster)
+    shutil.copy(own_keys(a), backup)
+    for server in cluster.servers:
         own_keys(server).write_text(key)
-    listing = testbed.command("snapshot", "ls", str(KEPT), *key_flags(a)).stdout
-    assert " yes" not in listing and "the root key" in listing, listing
-    if not etcd:
-        save("offline.snapshot", *key_flags(a))
-    restart_all()
+    listing = a.skiff("snapshot", "ls", secrets.directory, "--encryption-keys", own_keys(a)).stdout
+    assert " yes" not in listing and "the root key" in listing
+    if not cluster.etcd:
+        secrets.save(a, "--encryption-keys", own_keys(a))
+    restart_all(cluster, secrets)
 
 
-def the_agent_gets_a_secret():
-    container = {"name": "main", "image": "skiff/demo", "envFrom": [{"secretRef": {"name": "s0"}}]}
-    pod = {"metadata": {"name": "reader"}, "spec": {"nodeName": "agent", "containers": [container]}}
-    pods = "/api/v1/namespaces/default/pods"
-    wait_for("the pod", lambda: a.request("POST", pods, pod)[0] in (201, 409))
-    wait_for("its start", lambda: read(a, pods + "/reader")["status"]["phase"] == "Running", 90)
-    agent.stop()
-    kill_all()
-
-
-def every_snapshot_restores_on_another_machine():
-    """With generated keys: the encrypted snapshot is the oldest, and must not remove the root keys of the others."""
-    spare.wipe()
-    shutil.copytree(a.data / "pki", spare.data / "pki")
-    own_keys(spare).rename(spare.data / "pki/encryption.keys")
-    passphrase = ["--passphrase-file", str(PASSPHRASE)]
-    listing = testbed.command("snapshot", "ls", str(KEPT), *passphrase, at="spare").stdout
-    assert listing.count(" yes") == len(snapshots), listing
-    for file, expected in snapshots.items():
-        testbed.command("snapshot", "restore", str(file), *passphrase, at="spare")
-        spare.begin()
-        check_secrets(spare, expected)
-        spare.kill()
-
-
-def stressed(verb):
-    return named(f"{verb}: overlapping and killed", lambda: overlap_and_kill(verb))
-
-
-STEPS = [
-    one_server,
-    *([] if etcd else [stressed("rotate"), stressed("rotate-root")]),
-    a_lost_root_key_is_named_and_not_replaced,
-    three_servers_and_an_agent,
-    generated_keys_with_a_server_down_and_one_joining,
-    stressed("rotate"),
-    stressed("rotate-root"),
-    own_keys_reach_one_server_late,
-    stressed("reload"),
-    a_server_that_lost_the_new_key_recovers_on_sighup,
-    keys_that_are_not_needed_can_be_removed,
-    the_agent_gets_a_secret,
-    every_snapshot_restores_on_another_machine,
-]
-testbed.servers["agent"] = agent
-try:
-    sys.exit(harness.run_steps("encryption commands", STEPS, testbed))
-finally:
-    if etcd:
-        etcd.stop()
+@pytest.mark.full
+@each_datastore
+def test_own_keys_replace_the_generated_ones_and_are_rotated(cluster, secrets, tmp_path):
+    a, spare = cluster["a"], cluster.spare()
+    passphrase = "--passphrase-file", a.write("passphrase", "correct horse battery staple\n")
+    # It is restored first, and must not remove the root keys of the later snapshots.
+    secrets.save(a, *passphrase, suffix=".age")
+    grow(cluster)
+    overlap_and_kill(cluster, secrets, "rotate-root")
+    for server in cluster.servers:
+        server.flags += ["--encryption-keys", generated_keys(server).rename(own_keys(server))]
+    restart_all(cluster, secrets)
+    assert "lacks the root key" in spare.refused(*cluster.join_flags())
+    give_one_server_the_key_late(cluster, secrets)
+    overlap_and_kill(cluster, secrets, "reload")
+    recover_a_server_that_lost_the_new_key(cluster, secrets)
+    remove_unneeded_keys(cluster, secrets, tmp_path / "keys")
+    check_that_the_agent_gets_a_secret(cluster)
+    kill_all(cluster)
+    secrets.check_restores(spare, a, tmp_path / "keys", *passphrase)

@@ -1,705 +1,294 @@
-"""Two servers over one etcd as docs/guides/external-etcd.md says, with a real kubectl and Debian's etcd on loopback: made,
-used, and hurt. What was acknowledged must be there afterwards, and watches tell everything once."""
+"""Two servers over Debian's etcd, as docs/guides/external-etcd.md says. What was acknowledged must be there after each fault,
+and watches report everything once."""
 import base64
-import http.client
-import json
-import pathlib
-import shutil
+import contextlib
 import signal
-import ssl
-import subprocess
-import tempfile
-import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
-import harness
-from harness import Cluster, Failure, check, wait_for
+import pytest
 
-if shutil.which("etcd") is None:
-    harness.skip("needs etcd (Debian's etcd-server)")
-harness.fetch_kubectl()
-harness.enter_namespace()
+import x509
+from api import CONNECTION_ERRORS, ApiError
+from cluster_load import Load
+from clusters import MAPS, NO_NODE, Cluster, Etcd, create_eventually, http_status, join_at, named, new_token
+from clusters import run_web_example, status_of, wait_for_endpoints, wait_for_pods
+from common import metric_value, wait_for
+from manifests import deployment, manifest
+from nodes import Server
 
-MAPS = "/api/v1/namespaces/default/configmaps"
-WEB = str(harness.ROOT / "configs" / "examples" / "web.yaml")
-WORK = pathlib.Path(tempfile.mkdtemp(prefix="skiff-etcd-"))
-
-
-class Etcd:
-    """Debian's etcd on loopback."""
-
-    def __init__(self, name, port, flags=()):
-        self.name, self.flags = name, list(flags)
-        self.scheme = "https" if flags else "http"
-        self.url = f"{self.scheme}://127.0.0.1:{port}"
-        self.peer = f"http://127.0.0.1:{port + 1}"
-        self.log = open(WORK / f"{name}.log", "ab")
-        self.process = None
-
-    def start(self):
-        self.process = subprocess.Popen(
-            [
-                "etcd",
-                "--name",
-                self.name,
-                "--data-dir",
-                str(WORK / self.name),
-                "--listen-client-urls",
-                self.url,
-                "--advertise-client-urls",
-                self.url,
-                "--listen-peer-urls",
-                self.peer,
-                "--initial-advertise-peer-urls",
-                self.peer,
-                "--initial-cluster",
-                f"{self.name}={self.peer}",
-            ]
-            + self.flags,
-            stdout=self.log,
-            stderr=self.log,
-            start_new_session=True,
-        )
-
-    def kill(self):
-        if self.process and self.process.poll() is None:
-            self.process.kill()
-            self.process.wait()
-
-    def call(self, path, body):
-        """Through the gateway, as etcdctl would."""
-        connection = http.client.HTTPConnection(self.url.removeprefix("http://"), timeout=10)
-        try:
-            connection.request("POST", path, json.dumps(body))
-            response = connection.getresponse()
-            text = response.read().decode()
-            assert response.status == 200, f"etcd: {path}: {response.status} {text}"
-            return json.loads(text)
-        finally:
-            connection.close()
-
-    def answers(self):
-        try:
-            return self.call("/v3/maintenance/status", {})
-        except (OSError, http.client.HTTPException, Failure):
-            return None
+ANY_MAP = {"metadata": {"generateName": "any-"}}
 
 
-class Server(Cluster):
-    """A skiff server over an etcd, at an address of its own."""
-
-    def __init__(self, name, etcd, number, flags=()):
-        self.name, self.ip = name, f"10.99.0.{number}"
-        subprocess.run(["ip", "addr", "add", self.ip + "/32", "dev", "lo"], check=True)
-        super().__init__(
-            flags=["--node-name", name, "--datastore", etcd.url, "--bind-address", self.ip, "--node-ip", self.ip]
-            + list(flags)
-        )
-
-    def refused(self, *flags):
-        """The one line it ends with."""
-        done = subprocess.run(
-            [self.skiff, "server", "--data-dir", str(self.data)] + self.flags + list(flags),
-            capture_output=True,
-            text=True,
-            timeout=60,
-        )
-        lines = [line for line in done.stderr.splitlines() if line.startswith("skiff:")]
-        assert done.returncode == 1 and len(lines) == 1, f"{flags}: {done.returncode}: {done.stderr}"
-        return lines[0]
-
-    def connect(self, timeout=10.0):
-        pki = self.data / "pki"
-        context = ssl.create_default_context(cafile=str(pki / "ca.crt"))
-        context.load_cert_chain(str(pki / "admin.crt"), str(pki / "admin.key"))
-        return http.client.HTTPSConnection(self.ip, 6443, timeout=timeout, context=context)
-
-    def request(self, method, path, body=None, timeout=10.0, connection=None):
-        """(status, document, headers); status 0: no response."""
-        own = connection is None
-        try:
-            connection = connection or self.connect(timeout)
-            connection.request(
-                method, path, json.dumps(body) if body is not None else None, {"Content-Type": "application/json"}
-            )
-            response = connection.getresponse()
-            text = response.read().decode(errors="replace")
-            return response.status, json.loads(text) if text.startswith("{") else text, response.headers
-        except (OSError, http.client.HTTPException) as problem:
-            return 0, str(problem), {}
-        finally:
-            if own and connection:
-                connection.close()
-
-    def command(self, *args):
-        return self.skiff_command(*args, "--data-dir", str(self.data)).stdout
-
-    def status(self):
-        return json.loads(self.command("status", "-o", "json"))
-
-    def metric(self, name):
-        for line in self.kubectl("get", "--raw", "/metrics").stdout.splitlines():
-            if line.startswith(name + " "):
-                return float(line.split()[1])
-        raise Failure(f"no metric {name}")
-
-    def write(self, name):
-        status, document, _ = self.request("POST", MAPS, config_map(name))
-        assert status == 201, f"write at {self.name}: {status} {document}"
-        return int(document["metadata"]["resourceVersion"])
-
-
-def config_map(name, **annotations):
-    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "annotations": annotations}}
-
-
-class Watch:
-    """Reads a watch of all ConfigMaps on a thread of its own, and goes on after the last seen revision when it breaks."""
-
-    def __init__(self, server, revision):
-        self.server, self.revision = server, revision
-        self.events, self.errors = [], []
-        self.over = False
-        self.breaks = 0
-        self.connection = None
-        self.thread = threading.Thread(target=self.run, daemon=True)
-        self.thread.start()
-
-    def run(self):
-        while not self.over and not self.errors:
-            try:
-                self.connection = self.server.connect(60)
-                self.connection.request("GET", f"{MAPS}?watch=true&resourceVersion={self.revision}")
-                response = self.connection.getresponse()
-                if response.status == 503:  # the server has been without etcd for some seconds
-                    raise ConnectionError(response.read())
-                if response.status != 200:
-                    self.errors.append(json.loads(response.read()))
-                    return
-                while line := response.readline():
-                    event = json.loads(line)
-                    if event["type"] == "ERROR":
-                        self.errors.append(event["object"])
-                        return
-                    self.revision = int(event["object"]["metadata"]["resourceVersion"])
-                    self.events.append((self.revision, event["type"], event["object"]["metadata"]["name"]))
-            except (OSError, http.client.HTTPException, ValueError, AttributeError):
-                pass
-            if not self.over:
-                self.breaks += 1
-                time.sleep(0.1)
-
-    def stop(self):
-        self.over = True
-        if self.connection and self.connection.sock:
-            try:
-                self.connection.sock.shutdown(2)
-            except OSError:
-                pass
-        self.thread.join(5)
-
-
-class Load:
-    """Writers that go on for as long as it takes; what was acknowledged is noted with its revision."""
-
-    def __init__(self, name, servers):
-        self.over = False
-        self.done, self.rejections = {}, []
-        self.threads = [
-            threading.Thread(daemon=True, target=self.write, args=(f"{name}-{i}", s)) for i, s in enumerate(servers * 2)
-        ]
-        for t in self.threads:
-            t.start()
-
-    def write(self, name, server):
-        n = 0
-        connection = server.connect()
-        while not self.over:
-            n += 1
-            status, document, _ = server.request("POST", MAPS, config_map(f"{name}-{n}"), connection=connection)
-            if status == 201:
-                self.done[f"{name}-{n}"] = int(document["metadata"]["resourceVersion"])
-            else:
-                self.rejections.append((status, document))
-                connection.close()
-                time.sleep(0.05)
-        connection.close()
-
-    def stop(self):
-        self.over = True
-        for t in self.threads:
-            t.join()
-
-
-etcd = Etcd("one", 2379)
-OTHERS = ["--disable", "kubelet,network,proxy"]
-a = Server("a", etcd, 1)
-b = Server("b", etcd, 2, OTHERS)
-more = []
-
-
-def listed(server):
-    status, document, _ = server.request("GET", MAPS)
-    assert status == 200, f"list at {server.name}: {status} {document}"
-    return {o["metadata"]["name"] for o in document["items"]}, int(document["metadata"]["resourceVersion"])
-
-
-def ready_pods():
-    return [
-        p
-        for p in a.json("get", "pods", "-l", "app=web")["items"]
-        if any(c["type"] == "Ready" and c["status"] == "True" for c in p["status"].get("conditions", []))
-    ]
-
-
-def leader():
-    for s in a.status()["servers"]:
-        if s["role"] == "leader":
-            return s["name"]
-    return None
-
-
-def endpoints():
-    """Where default/kubernetes leads."""
-    slices = (
-        a.json("get", "endpointslice", "kubernetes")
-        if a.process.poll() is None
-        else b.json("get", "endpointslice", "kubernetes")
-    )
-    return sorted(ip for e in slices["endpoints"] for ip in e["addresses"])
-
-
-def wait_for_recovery():
-    """Each server reconnects after a back-off of its own."""
-    for server in (a, b):
-        wait_for(f"{server.name} is ready", lambda s=server: s.request("GET", "/readyz")[0] == 200)
-
-
-def no_etcd_no_start():
-    line = a.refused()
-    assert "failed to connect to 127.0.0.1:2379" in line
-    line = a.refused("--datastore", "http://127.0.0.1:2379/v3")
-    assert "has a path" in line
-
-
-def one_server_with_pods():
-    etcd.start()
-    wait_for("etcd", etcd.answers)
-    print(f"     first start to /readyz: {a.start():.2f} s")
-    a.kubectl("apply", "-f", WEB)
-    wait_for("three ready pods", lambda: len(ready_pods()) == 3)
-    a.kubectl("create", "secret", "generic", "pass", "--from-literal=word=swordfish")
-    dump = etcd.call("/v3/kv/range", {"key": "Lw==", "range_end": "MA=="})
-    assert "swordfish" not in json.dumps(dump) and "c3dvcmRmaXNo" not in json.dumps(dump), "the Secret lies open in etcd"
-
-
-def another_joins():
-    line = b.refused()
-    assert "already contains a cluster" in line and "--token" in line, line
-    token = a.command("token", "create").strip()
-    join = ["--server", f"https://{a.ip}:6443", "--token"]
-    line = b.refused(*join, token, "--node-name", "a")
-    assert "named a already" in line
-    line = b.refused(*join, token, "--datastore-prefix", "/elsewhere")
-    assert "contains no cluster" in line
-    b.flags += join + [token]
+@pytest.fixture(scope="module")
+def cluster():
+    """Only a runs pods."""
+    a, b = cluster = Cluster(servers="ab", datastore="etcd")
+    for server in cluster:
+        server.flags += ["--bind-address", server.ip]
+    run_web_example(a.start().api, 3)
+    a.api.create(manifest("Secret", "pass", stringData={"word": "swordfish"}), manifest("ConfigMap", "known"))
+    b.flags += [*NO_NODE, *cluster.join_flags()]
     b.start()
-    assert b.kubectl("get", "secret", "pass", "-o", "go-template={{.data.word|base64decode}}").stdout == "swordfish", "the second server does not read the first one's Secret"
-    servers = wait_for("two servers", lambda: len(a.status()["servers"]) == 2 and a.status()["servers"])
-    assert [(s["name"], s["role"]) for s in servers] == [("a", "leader"), ("b", "follower")], servers
-    wait_for("default/kubernetes leads to both", lambda: endpoints() == [a.ip, b.ip])
-    mine = a.json("get", "secret", "pass")["metadata"]["resourceVersion"]
-    assert b.json("get", "secret", "pass")["metadata"]["resourceVersion"] == mine, "revisions differ"
+    wait_for("two servers", lambda: len(roles(a)) == 2)
+    assert roles(a) == [("a", "leader"), ("b", "follower")]
+    return cluster
 
 
-def another_cluster_is_kept_out():
-    stranger = Server("c", etcd, 3, OTHERS + ["--datastore-prefix", "/other"])
-    more.append(stranger)
-    stranger.start()
-    assert stranger.kubectl("get", "secret", "pass", ok=False).returncode != 0, "clusters mix"
+def roles(server):
+    return [(one["name"], one["role"]) for one in status_of(server)["servers"]]
+
+
+def metric(server, name):
+    return metric_value(server.api.text("/metrics"), name)
+
+
+def revision_of(found):
+    return int(found["metadata"]["resourceVersion"])
+
+
+def write(server, name):
+    return revision_of(server.api.create(manifest("ConfigMap", name)))
+
+
+def encoded(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+def stored(etcd, begin, end):
+    return etcd.call("/v3/kv/range", key=encoded(begin), range_end=encoded(end))["kvs"]
+
+
+def with_prefix(cluster, name, prefix):
+    server = cluster.spare(name)
+    server.flags += [*NO_NODE, "--datastore-prefix", prefix]
+    return server
+
+
+def resuming_watch(server, revision):
+    """Yields the events of ConfigMaps, and continues after the last one when the watch breaks."""
+    while True:
+        try:
+            with contextlib.suppress(*CONNECTION_ERRORS):
+                for event in server.api.watch("configmap", resourceVersion=revision):
+                    yield event
+                    revision = revision_of(event["object"])
+        except ApiError as error:
+            if error.status != 503:  # the server has been without etcd for some seconds
+                yield {"type": "ERROR", "object": error.response.body}
+        time.sleep(0.1)
+
+
+def wait_for_recovery(cluster):
+    """Each server reconnects after a back-off of its own."""
+    create_eventually(cluster["a"], MAPS, ANY_MAP)
+    for server in cluster:
+        server.wait_until_ready()
+
+
+@pytest.mark.isolated
+def test_server_starts_only_with_etcd():
+    server = Server("--datastore", "http://127.0.0.1:2379", ip=Etcd.IP)
+    etcd = Etcd()
+    assert "failed to connect to 127.0.0.1:2379" in server.refused()
+    assert "has a path" in server.refused("--datastore", "http://127.0.0.1:2379/v3")
+    etcd.start()
+    server.start()
+
+
+def test_secret_is_encrypted_in_etcd(cluster):
+    values = b"".join(base64.b64decode(one.get("value", "")) for one in stored(cluster.etcd, "/", "0"))
+    assert b"swordfish" not in values and b"c3dvcmRmaXNo" not in values
+
+
+def test_second_server_has_the_same_secret_and_revision(cluster):
+    a, b = cluster
+    secret = b.api.get("secret", "pass")
+    assert secret["data"]["word"] == encoded("swordfish") and secret == a.api.get("secret", "pass")
+    wait_for_endpoints(a, [a, b])
+
+
+def test_wrong_joins_are_refused_and_can_be_corrected(cluster):
+    spare, join = cluster.spare(), cluster.join_flags()
+    line = spare.refused()
+    assert "already contains a cluster" in line and "--token" in line
+    assert "named a already" in spare.refused(*join, "--node-name", "a")
+    assert "contains no cluster" in spare.refused(*join, "--datastore-prefix", "/elsewhere")
+    spare.start(*join, *NO_NODE).stop()
+    wait_for("its removal", lambda: cluster["a"].api.request("DELETE", "/skiff/v1/servers/spare").status == 200)
+
+
+def test_another_cluster_is_kept_out(cluster):
+    stranger = with_prefix(cluster, "stranger", "/other").start()
+    assert not stranger.api.find("secret", "pass")
     stranger.stop()
-    line = stranger.refused("--datastore-prefix", "/skiff")
-    assert "belongs to another cluster" in line
-    assert len(ready_pods()) == 3, "pods"
+    assert "belongs to another cluster" in stranger.refused("--datastore-prefix", "/skiff")
+    wait_for_pods(cluster["a"].api, "web", 3)
+    stranger.start().stop()
 
 
-def the_prefix_of_another_kubernetes_is_refused():
-    """For a new data directory and for a used one, and also inside that prefix."""
-
-    def encoded(text):
-        return base64.b64encode(text.encode()).decode()
-
-    def registry():
-        return etcd.call("/v3/kv/range", {"key": encoded("/registry"), "range_end": encoded("/registrz")})["kvs"]
-
-    for key in ("/registry/namespaces/default", "/registry/secrets/default/pass"):
-        etcd.call("/v3/kv/put", {"key": encoded(key), "value": encoded("k8s\0")})
-    before, used, new = registry(), more[-1], Server("k", etcd, 20, OTHERS)
-    more.insert(0, new)
-    for server, prefix in ((new, "/registry"), (new, "/registry/secrets"), (used, "/registry")):
+def test_prefix_of_another_kubernetes_is_refused(cluster):
+    def expect_refusal(prefix):
         line = server.refused("--datastore-prefix", prefix)
-        assert "keys of another Kubernetes" in line and f'such as "{prefix}/' in line, line
-    assert registry() == before, "the other cluster's keys were changed"
-    assert not (new.data / "pki/ca.crt").exists(), "a cluster was created"
-    new.flags += ["--datastore-prefix", "/reg"]  # only the start of its name is the same
-    new.start()
-    new.stop()
+        assert "keys of another Kubernetes" in line and f'such as "{prefix}/' in line
+
+    for key in "/registry/namespaces/default", "/registry/secrets/default/pass":
+        cluster.etcd.call("/v3/kv/put", key=encoded(key), value=encoded("k8s\0"))
+    before = stored(cluster.etcd, "/registry", "/registrz")
+    server = with_prefix(cluster, "k", "/reg")  # only the start of its name is the same
+    expect_refusal("/registry")
+    expect_refusal("/registry/secrets")
+    assert not (server.data / "pki/ca.crt").exists(), "a cluster was created"
+    server.start().stop()
+    expect_refusal("/registry")  # with a used data directory
+    assert stored(cluster.etcd, "/registry", "/registrz") == before
 
 
-def a_new_ca_keeps_the_cluster():
-    first = more[-1]
-    subprocess.run(
-        [
-            "openssl",
-            "req",
-            "-x509",
-            "-newkey",
-            "ec",
-            "-pkeyopt",
-            "ec_paramgen_curve:P-384",
-            "-nodes",
-            "-subj",
-            "/CN=new",
-            "-keyout",
-            "ca.key",
-            "-out",
-            "ca.crt",
-        ],
-        cwd=first.data / "pki",
-        check=True,
-        capture_output=True,
-    )
-    first.start()
-    second = Server(
-        "e",
-        etcd,
-        9,
-        OTHERS
-        + [
-            "--datastore-prefix",
-            "/other",
-            "--server",
-            f"https://{first.ip}:6443",
-            "--token",
-            first.command("token", "create").strip(),
-        ],
-    )
-    more.append(second)
-    second.start()
-    assert first.request("DELETE", "/skiff/v1/servers/e")[0] == 409, "the name of a running server was released"
+def test_new_ca_keeps_the_cluster(cluster):
+    first, second = (with_prefix(cluster, name, "/renewed") for name in "de")
+    first.start().stop()
+    x509.new_certificate(first.data / "pki/ca", "/CN=new", "-pkeyopt", "ec_paramgen_curve:P-384")
+    second.start(*join_at(first, new_token(first.start())))
+    first.api.expect(409, "DELETE", "/skiff/v1/servers/e")
     second.stop()
-    wait_for(
-        "the release of the stopped server's name", lambda: first.request("DELETE", "/skiff/v1/servers/e")[0] == 200
-    )
+    wait_for("the release of its name", lambda: first.api.request("DELETE", "/skiff/v1/servers/e").status == 200)
     first.stop()
 
 
-def one_writes_and_the_other_sees():
-    wait_for("the only ConfigMap", lambda: listed(b)[0] == {"kube-root-ca.crt"})
-    watch = subprocess.Popen(
-        [
-            str(harness.tools_dir() / "kubectl"),
-            "--kubeconfig",
-            str(b.kubeconfig),
-            "get",
-            "configmaps",
-            "--watch",
-            "--no-headers",
-            "--output-watch-events",
-        ],
-        stdout=subprocess.PIPE,
-        text=True,
-    )
-    try:
-        watch.stdout.readline()  # the existing object, so the list is complete
-        a.kubectl("create", "configmap", "seen", "--from-literal=k=v")
-        a.kubectl("annotate", "configmap", "seen", "by=a")
-        a.kubectl("delete", "configmap", "seen")
-        lines = [watch.stdout.readline().split() for _ in range(3)]
-    finally:
-        watch.kill()
-        watch.wait()
-    assert [line[0] for line in lines] == ["ADDED", "MODIFIED", "DELETED"], lines
-    for i in range(20):
-        revision = (a, b)[i % 2].write(f"read-{i}")
-        status, document, _ = (b, a)[i % 2].request("GET", f"{MAPS}/read-{i}")
-        assert status == 200 and int(document["metadata"]["resourceVersion"]) == revision, f"read-{i}: {status}"
+def test_one_server_writes_and_the_other_sees(cluster):
+    a, b = cluster
+    writer = a.api.create_namespace("watched")
+    events = b.api.watch("configmap", "watched")
+    assert next(events)["object"]["metadata"]["name"] == "kube-root-ca.crt"
+    writer.create(manifest("ConfigMap", "seen", data={"k": "v"}))
+    writer.patch("configmap", "seen", {"metadata": {"annotations": {"by": "a"}}})
+    writer.delete("configmap", "seen")
+    assert [next(events)["type"] for _ in range(3)] == ["ADDED", "MODIFIED", "DELETED"]
+    for i, (one, other) in enumerate([(a, b), (b, a)] * 10):
+        assert write(one, f"read-{i}") == revision_of(other.api.get("configmap", f"read-{i}"))
 
 
-def no_increment_is_lost():
-    conflicts = []
-
-    def increment_counter(server, times):
-        connection = server.connect()
+def test_no_increment_is_lost(cluster):
+    def increment(server, times=50):
         while times > 0:
-            _, document, _ = server.request("GET", f"{MAPS}/counter", connection=connection)
-            count = document["metadata"]["annotations"]
-            count["n"] = str(int(count["n"]) + 1)
-            status, answer, _ = server.request("PUT", f"{MAPS}/counter", document, connection=connection)
-            if status == 200:
-                times -= 1
-            elif status == 409:
-                conflicts.append(1)
-            else:
-                raise Failure(f"{status} {answer}")
-        connection.close()
+            counter = server.api.get("configmap", "counter")
+            counter["data"]["n"] = str(int(counter["data"]["n"]) + 1)
+            times -= server.api.expect((200, 409), "PUT", f"{MAPS}/counter", counter)["kind"] == "ConfigMap"
 
-    a.request("POST", MAPS, config_map("counter", n="0"))
-    threads = [threading.Thread(target=increment_counter, args=(s, 50)) for s in (a, b, a, b)]
-    for t in threads:
-        t.start()
-    for t in threads:
-        t.join()
-    n = b.json("get", "configmap", "counter")["metadata"]["annotations"]["n"]
-    print(f"     200 increments by four clients at two servers, {len(conflicts)} conflicts")
-    assert n == "200", f"the counter stands at {n}"
+    cluster["a"].api.create(manifest("ConfigMap", "counter", data={"n": "0"}))
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(increment, cluster.servers * 2))
+    assert cluster["b"].api.get("configmap", "counter")["data"]["n"] == "200"
 
 
-def etcd_is_killed_under_load():
-    _, start = listed(a)
-    watches = [Watch(a, start), Watch(b, start)]
-    load = Load("load", [a, b])
-    for _ in range(2):
-        time.sleep(1.5)
-        etcd.kill()
-        wait_for("the refusal", lambda: a.request("POST", MAPS, config_map("nobody"))[0] == 503)
-        assert a.request("GET", f"{MAPS}/counter", timeout=30)[0] == 503, "consistent read"
-        assert a.request("GET", f"{MAPS}/counter?resourceVersion=0")[0] == 200, "read of the local copy"
-        assert a.request("GET", "/readyz")[0] != 200, "/readyz"
-        assert "NO ETCD" in a.command("status"), "status"
-        etcd.start()
-        wait_for(
-            "writes again", lambda: a.request("POST", MAPS, config_map(f"again-{time.monotonic()}"))[0] == 201, 20, 0.02
-        )
-        wait_for_recovery()
-    time.sleep(1)
-    wait_for("more than 100 writes", lambda: len(load.done) > 100)
-    load.stop()
-    last = a.write("last")
-    for watch in watches:
-        wait_for("the last event", lambda w=watch: w.revision >= last or w.errors)
-        watch.stop()
-    refused = {status for status, _ in load.rejections}
-    print(
-        f"     {len(load.done)} writes acknowledged, {len(load.rejections)} refused; watches broke "
-        f"{sum(w.breaks for w in watches)} times"
-    )
-    assert refused <= {0, 503}, f"refusals {refused}"
-    for server, watch in zip((a, b), watches):
-        names, _ = listed(server)
-        assert set(load.done) <= names, f"{server.name} lost {sorted(set(load.done) - names)[:5]}"
-        assert not watch.errors, f"the watch at {server.name}: {watch.errors}"
-        revisions = [e[0] for e in watch.events]
-        assert revisions == sorted(set(revisions)), f"{server.name} tells revisions twice or out of order"
-        received = {e[2]: e[0] for e in watch.events}
-        wrong = [n for n, r in load.done.items() if received.get(n) != r]
-        assert not wrong, f"the watch at {server.name} lacks {wrong[:5]}"
-    assert watches[0].events == watches[1].events, "the servers tell different things"
-    assert a.metric("skiff_etcd_rereads_total") == 0, "everything was read anew"
+def test_etcd_is_killed_under_load(cluster):
+    def watch(server):
+        events = []
+        for event in resuming_watch(server, start):
+            assert event["type"] != "ERROR", event
+            events.append((revision_of(event["object"]), event["type"], event["object"]["metadata"]["name"]))
+            if events[-1][2] == "last":
+                return events
+
+    a, b = cluster
+    start = write(a, "first")
+    watches = ThreadPoolExecutor().map(watch, cluster)
+    with Load([[a], [b]] * 2, timeout=10) as load:
+        for _ in range(2):
+            load.continues()
+            cluster.etcd.kill()
+            wait_for("the refusal", lambda: a.api.request("POST", MAPS, ANY_MAP).status == 503)
+            a.api.expect(503, "GET", f"{MAPS}/known")
+            a.api.expect(200, "GET", f"{MAPS}/known?resourceVersion=0")
+            assert http_status(a, "/readyz") != 200
+            assert "NO ETCD" in a.skiff("status").stdout
+            cluster.etcd.begin()
+            wait_for_recovery(cluster)
+        load.continues()
+    write(a, "last")
+    assert load.refusals <= {0, 503}
+    for server in cluster:
+        assert not load.acknowledged.keys() - server.api.names("configmap")
+    events, others = watches
+    assert events == others
+    revisions = [revision for revision, _, _ in events]
+    assert revisions == sorted(set(revisions))
+    assert not load.acknowledged.items() - {(name, revision) for revision, _, name in events}
+    assert metric(a, "skiff_etcd_rereads_total") == 0
 
 
-def etcd_hangs():
-    etcd.process.send_signal(signal.SIGSTOP)
-    try:
-        began = time.monotonic()
-        wait_for("/readyz fails", lambda: a.request("GET", "/readyz")[0] != 200)
-        print(f"     etcd that hangs is noticed after {time.monotonic() - began:.1f} s")
-        wait_for("the connection is given up", lambda: a.metric("skiff_etcd_connected") == 0)
-        status, document, _ = a.request("POST", MAPS, config_map("nobody"))
-        # Only a refusal that did not wait for etcd has this message.
-        assert status == 503 and "cannot reach its datastore" in str(document), f"{status} {document}"
-        assert a.request("GET", f"{MAPS}/counter?resourceVersion=0")[0] == 200, "read of the local copy"
-    finally:
-        etcd.process.send_signal(signal.SIGCONT)
-    wait_for("writes again", lambda: a.request("POST", MAPS, config_map("woken"))[0] in (201, 409))
-    wait_for_recovery()
+@pytest.mark.full
+def test_etcd_hangs(cluster):
+    a = cluster["a"]
+    cluster.etcd.process.send_signal(signal.SIGSTOP)
+    wait_for("/readyz to fail", lambda: http_status(a, "/readyz") != 200, 30)
+    wait_for("the end of the connection", lambda: metric(a, "skiff_etcd_connected") == 0, 30)
+    # Only a refusal that did not wait for etcd has this message.
+    assert "cannot reach its datastore" in a.api.expect(503, "POST", MAPS, named("nobody"))["message"]
+    a.api.expect(200, "GET", f"{MAPS}/known?resourceVersion=0")
+    cluster.etcd.process.send_signal(signal.SIGCONT)
+    wait_for_recovery(cluster)
 
 
-def compaction_ends_watches_and_nothing_else():
-    _, old = listed(b)
-    watch = Watch(b, old)
-    b.write("watched")
-    wait_for("the watch", lambda: watch.events)
-    # etcd compacts while b is stopped, so b's watch fails and the missed events are unavailable.
-    b.process.send_signal(signal.SIGSTOP)
-    try:
-        etcd.kill()
-        etcd.start()
-        wait_for("writes again", lambda: a.request("POST", MAPS, config_map("missed-0"))[0] == 201, 20, 0.05)
-        newest = [a.write(f"missed-{i}") for i in range(1, 20)][-1]
-        etcd.call("/v3/kv/compaction", {"revision": str(newest)})
-    finally:
-        b.process.send_signal(signal.SIGCONT)
-    wait_for("410", lambda: watch.errors)
-    watch.stop()
-    wait_for_recovery()
-    assert watch.errors[0]["code"] == 410 and watch.errors[0]["reason"] in ("Expired", "Gone"), watch.errors
-    assert b.metric("skiff_etcd_rereads_total") == 1, "not read anew"
-    names, revision = listed(b)
-    assert {f"missed-{i}" for i in range(20)} <= names and revision >= newest, "the list after it"
-    status, document, _ = a.request("GET", f"{MAPS}?watch=true&resourceVersion=2", timeout=5)
-    received = status if status != 200 else document["object"]["code"]
-    assert received == 410, f"a watch from before the compaction: {status} {document}"
-    lists = a.kubectl("get", "configmap", "missed-7", "-o", "name").stdout
-    assert lists == "configmap/missed-7\n"
+def test_compaction_ends_watches_and_nothing_else(cluster):
+    a, b = cluster
+    events = resuming_watch(b, revision_of(b.api.get("configmap", None)))
+    assert write(b, "watched") == revision_of(next(events)["object"])
+    missed = [f"missed-{i}" for i in range(20)]
+    with b.paused():  # so its watch of etcd fails, and the missed events are unavailable
+        cluster.etcd.kill()
+        cluster.etcd.begin()
+        create_eventually(a, MAPS, ANY_MAP)
+        newest = max(write(a, name) for name in missed)
+        cluster.etcd.call("/v3/kv/compaction", revision=str(newest))
+    error = next(events)["object"]
+    assert error["code"] == 410 and error["reason"] in ("Expired", "Gone")
+    wait_for_recovery(cluster)
+    assert metric(b, "skiff_etcd_rereads_total") == 1
+    assert set(missed) <= set(b.api.names("configmap")) and revision_of(b.api.get("configmap", None)) >= newest
+    assert next(resuming_watch(a, 2))["object"]["code"] == 410
+    a.api.get("configmap", "missed-7")
 
 
-def the_leader_dies():
-    if wait_for("a leader", leader, 20) != "a":  # the one with the pods is to die
+@pytest.mark.full
+def test_leader_dies(cluster):
+    a, b = cluster
+    if cluster.leader() is b:  # the one with the pods is to die
         b.stop()
-        wait_for("a leads", lambda: leader() == "a")
+        assert cluster.leader() is a
         b.start()
     a.kill()
-    began = time.monotonic()
-    b.kubectl("create", "deployment", "late", "--image=skiff/demo", "--replicas=2")
-
-    def pods():
-        return len(b.json("get", "pods", "-l", "app=late")["items"]) == 2
-
-    wait_for("the other server's controllers", pods)
-    print(f"     kill -9 of the leader to the pods' objects: {time.monotonic() - began:.1f} s")
-    # Its lease in etcd ran out, and so it is gone from the list.
-    wait_for("only b", lambda: [(s["name"], s["role"]) for s in b.status()["servers"]] == [("b", "leader")])
-    shown = b.command("status")
-    assert "! server a has stopped" in shown and "skiff server remove a" in shown, shown
-    wait_for("default/kubernetes leads to the living", lambda: endpoints() == [b.ip])
+    b.api.create(deployment("late", replicas=2))
+    b.api.wait_list("pod", lambda pods: len(pods) == 2, seconds=30, labelSelector="app=late")
+    wait_for("the end of a's lease", lambda: roles(b) == [("b", "leader")])
+    shown = b.skiff("status").stdout
+    assert "! server a has stopped" in shown and "skiff server remove a" in shown
+    wait_for_endpoints(b, [b])
     a.start()
-    wait_for(
-        "the pods run",
-        lambda: all(p["status"]["phase"] == "Running" for p in b.json("get", "pods", "-l", "app=late")["items"]),
-        20,
-    )
-    assert len(ready_pods()) == 3, "pods that ran"
-    assert leader() == "b", "the leader has changed"
+    wait_for_pods(b.api, "late", 2)
+    wait_for_pods(a.api, "web", 3)
+    assert ("b", "leader") in roles(a)
 
 
-def a_leader_that_stops_hands_over():
-    b.stop()
-    began = time.monotonic()
-    assert leader() != "b", "the lease was left to expire"
-    wait_for("a leads", lambda: leader() == "a")
-    print(f"     SIGTERM of the leader to the next: {time.monotonic() - began:.2f} s")
+def test_leader_that_stops_hands_over(cluster):
+    leader = cluster.leader()
+    (other,) = cluster.others(leader)
+    leader.stop()
+    assert (leader.name, "leader") not in roles(other), "the lease was left to expire"
+    assert cluster.leader() is other
+    leader.start()
 
 
-def over_tls():
-    if shutil.which("openssl") is None:
-        harness.skip_case("no openssl to make etcd's certificates with")
-        return
-
-    def openssl(*args):
-        subprocess.run(["openssl"] + list(args), check=True, capture_output=True, cwd=WORK)
-
-    (WORK / "names").write_text("subjectAltName=IP:127.0.0.1\n")
-    openssl(
-        "req",
-        "-x509",
-        "-newkey",
-        "ec",
-        "-pkeyopt",
-        "ec_paramgen_curve:prime256v1",
-        "-nodes",
-        "-keyout",
-        "ca.key",
-        "-out",
-        "ca.crt",
-        "-subj",
-        "/CN=etcd-ca",
-        "-days",
-        "2",
-    )
-    for name in ("server", "client"):
-        openssl(
-            "req",
-            "-newkey",
-            "ec",
-            "-pkeyopt",
-            "ec_paramgen_curve:prime256v1",
-            "-nodes",
-            "-keyout",
-            f"{name}.key",
-            "-out",
-            f"{name}.csr",
-            "-subj",
-            f"/CN={name}",
-        )
-        openssl(
-            "x509",
-            "-req",
-            "-in",
-            f"{name}.csr",
-            "-CA",
-            "ca.crt",
-            "-CAkey",
-            "ca.key",
-            "-CAcreateserial",
-            "-out",
-            f"{name}.crt",
-            "-days",
-            "2",
-            "-extfile",
-            "names",
-        )
-    tls = Etcd(
-        "tls",
-        2479,
-        [
-            "--cert-file",
-            str(WORK / "server.crt"),
-            "--key-file",
-            str(WORK / "server.key"),
-            "--trusted-ca-file",
-            str(WORK / "ca.crt"),
-            "--client-cert-auth",
-        ],
-    )
-    more.append(tls)
-    tls.start()
-    d = Server("d", tls, 4, OTHERS)
-    more.append(d)
-    wait_for("etcd asks for a certificate", lambda: "not trusted" in d.refused())
-    line = d.refused("--datastore-cafile", str(WORK / "ca.crt"))
-    assert "requires a trusted client certificate" in line
-    d.flags += [
-        "--datastore-cafile",
-        str(WORK / "ca.crt"),
-        "--datastore-certfile",
-        str(WORK / "client.crt"),
-        "--datastore-keyfile",
-        str(WORK / "client.key"),
-    ]
-    d.start()
-    d.write("by-tls")
-
-
-class Everything:
-    """What run_steps shows and removes."""
-
-    def tail(self, lines):
-        return "\n".join(f"{s.name}: {s.tail(lines // 2)}" for s in (a, b))
-
-    def remove(self):
-        for server in [a, b] + [s for s in more if isinstance(s, Server)]:
-            server.remove()
-        for one in [etcd] + [e for e in more if isinstance(e, Etcd)]:
-            one.kill()
-            one.log.close()
-        shutil.rmtree(WORK, ignore_errors=True)
-
-
-STEPS = [
-    no_etcd_no_start,
-    one_server_with_pods,
-    another_joins,
-    another_cluster_is_kept_out,
-    the_prefix_of_another_kubernetes_is_refused,
-    a_new_ca_keeps_the_cluster,
-    one_writes_and_the_other_sees,
-    no_increment_is_lost,
-    etcd_is_killed_under_load,
-    etcd_hangs,
-    compaction_ends_watches_and_nothing_else,
-    the_leader_dies,
-    a_leader_that_stops_hands_over,
-    over_tls,
-]
-raise SystemExit(harness.run_steps("etcd_datastore", STEPS, Everything()))
+@pytest.mark.isolated
+def test_etcd_with_mutual_tls(tmp_path):
+    ca = x509.new_certificate(tmp_path / "ca", "/CN=etcd-ca")
+    signed = "-CA", f"{ca}.crt", "-CAkey", f"{ca}.key", "-addext", f"subjectAltName=IP:{Etcd.IP}"
+    own = x509.new_certificate(tmp_path / "server", "/CN=server", *signed)
+    client = x509.issue(ca, tmp_path / "client", "/CN=client")
+    files = f"--cert-file={own}.crt", f"--key-file={own}.key", f"--trusted-ca-file={ca}.crt"
+    etcd = Etcd(*files, "--client-cert-auth", scheme="https").begin()
+    server = Server("--datastore", etcd.url, *NO_NODE, ip=Etcd.IP)
+    wait_for("etcd's certificate", lambda: "not trusted" in server.refused())
+    server.flags += ["--datastore-cafile", f"{ca}.crt"]
+    assert "requires a trusted client certificate" in server.refused()
+    write(server.start("--datastore-certfile", f"{client}.crt", "--datastore-keyfile", f"{client}.key"), "by-tls")

@@ -1,243 +1,143 @@
 """Agents, and pods that use the Service `kubernetes`, leave a server that is cut off from the others or silent, and lose
-their connections to it. One agent has the nftables proxy, the other the userspace proxy. A server's own node leaves
-it too. With --etcd, the datastore is etcd instead of Raft."""
+their connections to it. A server's own node leaves it too."""
+import contextlib
 import json
-import re
-import shutil
-import subprocess
-import sys
-import threading
-import time
+from concurrent.futures import ThreadPoolExecutor
 
-import harness
-from harness import check, wait_for
-from multinode import Agent, Etcd, TestCluster, run
+import pytest
 
-WITH_ETCD = sys.argv[1:] == ["--etcd"]
-if WITH_ETCD and shutil.which("etcd") is None:
-    harness.skip("needs etcd (Debian's etcd-server)")
-harness.fetch_kubectl()
-harness.enter_namespace()
+from api import Api
+from clusters import PODS, Cluster, blocked, create_eventually, demo_pod, http_status, wait_for_endpoints
+from common import TIMEOUT, text_of, wait_for
 
-PODS = "/api/v1/namespaces/default/pods"
-# Starts a watch on each server through the Service, sends nothing further, and prints the servers whose watch ends.
-WATCHER = """
-import http.client, json, ssl, sys, threading
-tls = ssl.create_default_context(cafile=sys.argv[1] + "/ca.crt")
-tls.load_cert_chain(sys.argv[1] + "/admin.crt", sys.argv[1] + "/admin.key")
-watches = {}
-while len(watches) < 3:
-    link = http.client.HTTPSConnection("10.43.0.1", context=tls)
-    link.request("GET", "/skiff/v1/status?local=true")
-    server = json.load(link.getresponse())["servedBy"]
-    if server not in watches:
-        link.request("GET", "/api/v1/namespaces/none/secrets?watch=true")
-        watches[server] = link.getresponse()
-print("watching", flush=True)
-def wait(server):
-    try:
-        watches[server].read()
-    finally:
-        print(server, flush=True)
-for server in watches:
-    threading.Thread(target=wait, args=(server,)).start()
-"""
-
-# Fails unless 20 new connections to the Service all lead to a ready server.
-PROBER = """
-import ssl, sys, urllib.request
-tls = ssl.create_default_context(cafile=sys.argv[1] + "/ca.crt")
-direct = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls))
-for _ in range(20):
-    direct.open("https://10.43.0.1/readyz", timeout=3)
-"""
-
-testbed = TestCluster(["--disable", "ingress"] + (["--datastore", Etcd.URL] if WITH_ETCD else []))
-etcd = Etcd(testbed) if WITH_ETCD else None
-servers = a, b, c = [testbed.servers[n] for n in "abc"]
-agents = [Agent(testbed, "g", 4), Agent(testbed, "h", 5)]
-watchers = []
+WATCH = "/api/v1/namespaces/none/secrets?watch=true"
+FAILOVER_SECONDS = 20  # shorter than the timeouts of TCP and of requests, which would end a connection too
 
 
-def in_pod(node, script):
-    """The command that runs `script` in the network namespace of one of the node's pods."""
-    pid = harness.children_of(harness.shims_of(node.state)[0])[0]
-    return ["nsenter", "-t", str(pid), "-n", sys.executable, "-c", script, str(a.data / "pki")]
+def server_of(cluster, agent):
+    url = Api.from_kubeconfig(agent.data / "kubeconfig").url
+    return next(server for server in cluster.servers if server.api.url == url)
 
 
-class Watcher:
-    def __init__(self, agent):
-        self.process = subprocess.Popen(
-            in_pod(agent, WATCHER), stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True
-        )
-        watchers.append(self)
-        self.lines = []
-        threading.Thread(daemon=True, target=self.read).start()
-
-    def read(self):
-        for line in self.process.stdout:
-            self.lines.append(line.strip())
-
-    def stop(self):
-        self.process.kill()
-        self.process.wait()
+def wait_for_recovery(cluster):
+    for server in cluster.servers:
+        wait_for_endpoints(server.wait_until_ready(), cluster.servers)
+    if not cluster.etcd:
+        cluster.wait_for_voters()
 
 
-def server_of(agent):
-    address = re.search(r"server: \"?https://([\d.]+)", (agent.data / "kubeconfig").read_text())[1]
-    return next(s for s in servers if s.ip == address)
-
-
-def endpoints(at):
-    status, body, _ = at.get("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes")
-    return status == 200 and {e["addresses"][0] for e in json.loads(body)["endpoints"]}
-
-
-def await_recovery():
-    for server in servers:
-        wait_for("three endpoints", lambda: endpoints(server) == {s.ip for s in servers}, 40)
-    if not etcd:
-        testbed.wait_for_voters()
-
-
-def run_pods(name, at, nodes=agents):
-    """One on each of the nodes."""
-
-    def running(pod):
-        status, body, _ = at.get(f"{PODS}/{pod}")
-        return status == 200 and json.loads(body)["status"]["phase"] == "Running"
-
+def run_pods(name, at, nodes, seconds=FAILOVER_SECONDS):
     for node in nodes:
-        pod = {
-            "metadata": {"name": f"{name}-{node.name}"},
-            "spec": {
-                "nodeName": node.name,
-                "containers": [{"name": "c", "image": "skiff/demo", "imagePullPolicy": "Never"}],
-            },
-        }
-        wait_for("a new pod", lambda: at.request("POST", PODS, pod)[0] in (201, 409))
+        create_eventually(at, PODS, demo_pod(f"{name}-{node.name}", nodeName=node.name))
     for node in nodes:
-        wait_for(f"the pod on {node.name}", lambda: running(f"{name}-{node.name}"), 20)
+        at.api.wait_phase(f"{name}-{node.name}", "Running", seconds=seconds)
 
 
-def isolate(server, on, peers=None):
+def client_in_pod(name, at, node):
+    return Api("https://10.43.0.1", at.api.tls, network=node.pod_network(at.api.get("pod", f"{name}-{node.name}")))
+
+
+def watch_each_server(client):
+    """Starts a watch on each through the Service, and sends nothing further. Returns futures of their ends, by server."""
+    watches, pool = {}, ThreadPoolExecutor(3)
+
+    def add_one():
+        connection = client.connect(timeout=None)
+        connection.request("GET", "/skiff/v1/status?local=true")
+        server = json.load(connection.getresponse())["servedBy"]
+        if server not in watches:
+            connection.request("GET", WATCH)
+            watches[server] = pool.submit(connection.getresponse().read)
+        return len(watches) == 3
+
+    wait_for("watches on all servers", add_one)
+    return watches
+
+
+def cut_off(cluster, server, peers=None):
     """Only from its datastore: etcd, or else `peers` or all other servers."""
-    others = Etcd.IP if etcd else ", ".join(s.ip for s in peers or testbed.others(server))
-    rules = (
-        f"table ip isolated {{\n chain in {{ type filter hook input priority 0; ip saddr {{ {others} }} drop; }}\n}}\n"
-        if on
-        else "delete table ip isolated\n"
-    )
-    run("ip", "netns", "exec", server.space, "nft", "-f", "-", input=rules)
+    return blocked(server, [cluster.etcd] if cluster.etcd else peers or cluster.others(server))
 
 
-def fail_over(name, fault):
-    failed = server_of(agents[0])
-    other = next(s for s in servers if s is not failed)
-    await_recovery()
-    watching = [Watcher(agent) for agent in agents]
-    wait_for("watches on all servers", lambda: all(w.lines for w in watching))
-    fault(failed, True)
-    began = time.monotonic()
-    run_pods(name, other)
-    print(f"     new pods ran after {time.monotonic() - began:.1f} s")
-    assert all(server_of(agent) is not failed for agent in agents), "an agent stayed"
-    wait_for("the end of the pods' watches", lambda: all(len(w.lines) > 1 for w in watching), 20)
-    print(f"     the pods' watches had ended after {time.monotonic() - began:.1f} s")
-    # A server that is cut off may end its watches before the leader has removed it.
-    wait_for("two endpoints", lambda: endpoints(other) == {s.ip for s in testbed.others(failed)})
-    for watcher in watching:
-        assert watcher.lines == ["watching", failed.name], f"watches that ended: {watcher.lines}"
-        watcher.stop()
-    fault(failed, False)
+@contextlib.contextmanager
+def silent(cluster, server):
+    cluster.cut(server)
+    yield
+    cluster.cut(server, False)
 
 
-def agents_learn_of_servers_that_join_later():
-    if etcd:
-        wait_for("etcd", etcd.is_healthy)
-    a.start(*([] if etcd else ["--cluster-init"]))
-    join = ["--server", f"https://{a.ip}:6443", "--token", testbed.command("token", "create").stdout.strip()]
-    for agent, mode in zip(agents, ("nftables", "userspace")):
-        agent.begin(*join, "--proxy-mode", mode, "--disable", "ingress")
-    run_pods("first", a)
-    for server in (b, c):
-        server.start(*join)
-    await_recovery()
-    for agent in agents:
-        wait_for("the server list", lambda: len(harness.text_of(agent.data / "servers").split()) == 3)
+class TestRaft:
+    datastore = "raft"
+
+    @pytest.fixture(scope="class")
+    def cluster(self):
+        """The agents learn of servers that join later."""
+        a, b, c, g, h = cluster = Cluster("--disable", "ingress", agents="gh", datastore=self.datastore)
+        a.start(*([] if cluster.etcd else ["--cluster-init"]))
+        for agent, mode in (g, "nftables"), (h, "userspace"):
+            agent.begin(*cluster.join_flags(), "--proxy-mode", mode, "--disable", "ingress")
+        run_pods("first", a, [g, h], TIMEOUT)
+        cluster.join(b, c)
+        wait_for_recovery(cluster)
+        for agent in g, h:
+            wait_for("the server list", lambda: len(text_of(agent.data / "servers").split()) == 3)
+        return cluster
+
+    @pytest.mark.parametrize("fault", [cut_off, pytest.param(silent, marks=pytest.mark.full)])
+    def test_agents_and_pods_leave_a_server(self, cluster, fault):
+        agents = cluster["g"], cluster["h"]
+        failed = server_of(cluster, agents[0])
+        other = cluster.others(failed)[0]
+        watching = [watch_each_server(client_in_pod("first", other, agent)) for agent in agents]
+        with fault(cluster, failed):
+            run_pods(fault.__name__.replace("_", "-"), other, agents)
+            assert all(server_of(cluster, agent) is not failed for agent in agents)
+            wait_for("the end of the watches", lambda: all(w[failed.name].done() for w in watching), FAILOVER_SECONDS)
+            # A server that is cut off may end its watches before the leader has removed it.
+            wait_for_endpoints(other, cluster.others(failed))
+            for watches in watching:
+                assert [server for server, end in watches.items() if end.done()] == [failed.name]
+        wait_for_recovery(cluster)
+
+    @pytest.mark.full
+    def test_node_of_a_server_outlives_its_datastore(self, cluster):
+        """The server loses etcd, or the Raft leader, but can still reach a ready server."""
+
+        def leads_to_a_ready_server():
+            with contextlib.closing(client):
+                return client.attempt("GET", "/readyz", timeout=3).status == 200
+
+        healthy = cluster["a"] if cluster.etcd else cluster.leader()
+        failed, leases = cluster.others(healthy)[0], healthy.api.in_namespace("kube-node-lease")
+        watch = failed.api.connect()
+        watch.request("GET", WATCH)
+        events = watch.getresponse()
+        with cut_off(cluster, failed, [healthy]):
+            wait_for("/readyz to fail", lambda: http_status(failed, "/readyz") != 200)
+            before = leases.wait("lease", failed.name)["spec"]["renewTime"]
+            run_pods("own", healthy, [failed])
+            client = client_in_pod("own", healthy, failed)
+            wait_for("the Service", lambda: all(leads_to_a_ready_server() for _ in range(20)))
+            leases.wait("lease", failed.name, lambda now: now["spec"]["renewTime"] != before, seconds=FAILOVER_SECONDS)
+            assert events.status == 200 and events.read() == b"", "a watch on that server does not end cleanly"
+            assert http_status(failed, "/readyz") != 200, "the fault had no effect"
+        wait_for_recovery(cluster)
+        wait_for("the node's return", lambda: "its node uses it again" in failed.log().rsplit("uses another", 1)[1])
+        run_pods("back", healthy, [failed])
+
+    @pytest.mark.full
+    @pytest.mark.isolated
+    def test_agent_prefers_a_server_that_responds_to_none(self, cluster):
+        """No server is ready, so the agent cannot tell which will recover."""
+        if cluster.etcd:
+            cluster.etcd.kill()
+        last = cluster.others(server_of(cluster, cluster["g"]))[0]
+        for server in cluster.others(last):
+            server.kill()
+        wait_for("the last server", lambda: server_of(cluster, cluster["g"]) is last, FAILOVER_SECONDS)
+        assert cluster["g"].running and cluster["h"].running
 
 
-def a_server_is_cut_off_from_the_others():
-    fail_over("cut", isolate)
-
-
-def a_server_becomes_silent():
-    fail_over("silent", lambda server, on: server.cut(on))
-
-
-def the_node_of_a_server_outlives_its_datastore():
-    """The server loses etcd, or the Raft leader, but can still reach a ready server."""
-    await_recovery()
-    healthy = a if etcd else testbed.leader()
-    failed = testbed.others(healthy)[0]
-
-    def heartbeat():
-        status, body, _ = healthy.get(f"/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{failed.name}")
-        return status == 200 and json.loads(body)["spec"]["renewTime"]
-
-    watch = failed.connect(60)
-    watch.request("GET", "/api/v1/namespaces/none/secrets?watch=true")
-    events = watch.getresponse()
-    isolate(failed, True, [healthy])
-    wait_for("/readyz fails", lambda: failed.get("/readyz")[0] != 200)
-    before = wait_for("the Lease", heartbeat)
-    run_pods("own", healthy, [failed])
-    wait_for("the Service", lambda: subprocess.run(in_pod(failed, PROBER), capture_output=True).returncode == 0)
-    wait_for("a heartbeat", lambda: heartbeat() not in (False, before), 20)
-    assert events.status == 200 and events.read() == b"", "a watch on that server does not end cleanly"
-    assert failed.get("/readyz")[0] != 200, "the fault had no effect"
-    isolate(failed, False, [healthy])
-    await_recovery()
-    wait_for("the node's return", lambda: "its node uses it again" in failed.tail(1000).rsplit("uses another", 1)[1])
-    run_pods("back", healthy, [failed])
-
-
-def an_agent_prefers_a_server_that_responds_to_none():
-    """No server is ready, so the agent cannot tell which will recover."""
-    await_recovery()
-    if etcd:
-        etcd.stop()
-    last = next(s for s in servers if s is not server_of(agents[0]))
-    for server in testbed.others(last):
-        server.kill()
-    wait_for("the last server", lambda: server_of(agents[0]) is last, 20)
-    assert all(agent.process.poll() is None for agent in agents), "an agent ended"
-
-
-class Machines:
-    def tail(self, lines):
-        return "\n".join(m.tail(lines // 2) for m in servers + agents)
-
-    def remove(self):
-        for watcher in watchers:
-            watcher.stop()
-        for agent in agents:
-            agent.remove()
-        if etcd:
-            etcd.stop()
-        testbed.remove()
-
-
-raise SystemExit(
-    harness.run_steps(
-        "failover",
-        [
-            agents_learn_of_servers_that_join_later,
-            a_server_is_cut_off_from_the_others,
-            a_server_becomes_silent,
-            the_node_of_a_server_outlives_its_datastore,
-            an_agent_prefers_a_server_that_responds_to_none,
-        ],
-        Machines(),
-    )
-)
+@pytest.mark.full
+class TestEtcd(TestRaft):
+    datastore = "etcd"

@@ -1,126 +1,76 @@
 """A server starts by itself after a power cut at any point of its first start.
 
 The data directory is on an ext4 file system of its own. strace reports each fsync, and the file system is then shut down without
-flushing its journal, which loses everything that was not synced. By default every 13th fsync is tried; with the argument `all`, each."""
+flushing its journal, which loses everything that was not synced. Every 13th fsync is tried, or each with --every-fsync."""
 import base64
 import fcntl
 import itertools
 import os
-import shutil
 import signal
 import struct
 import subprocess
 import sys
 
-import harness
-from harness import check, named, wait_for
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()  # of mounts too
+from common import run, wait_for
+from manifests import manifest
+from nodes import Server
+
 FS_IOC_SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
-STRIDE = 1 if sys.argv[1:] == ["all"] else 13
-cluster = harness.Cluster()
-HOME = cluster.data
-DISK, IMAGE = HOME / "disk", HOME / "disk.img"
+SYNCS = "fsync,fdatasync,syncfs"
+STRACE = f"strace -f --seccomp-bpf -qq --signal=none --trace={SYNCS} --inject={SYNCS}:delay_exit=2ms".split()
 
 
-def set_data_dir(path):
-    cluster.data, cluster.kubeconfig, cluster.state = path, path / "kubeconfig", harness.state_dir(path)
+def mount_new(disk):
+    disk.with_suffix(".img").unlink(missing_ok=True)
+    run("mke2fs", "-q", "-t", "ext4", f"{disk}.img", "256M")
+    run("mount", "-o", "loop", f"{disk}.img", disk)
 
 
-def run(*args):
-    subprocess.run(args, check=True, capture_output=True)
+def unmount(disk):
+    wait_for("the unmount", lambda: run("umount", "-R", disk, ok=False).returncode == 0)
 
 
-def mount_new_disk():
-    DISK.mkdir(exist_ok=True)
-    IMAGE.unlink(missing_ok=True)
-    run("mke2fs", "-q", "-t", "ext4", IMAGE, "256M")
-    run("mount", "-o", "loop", IMAGE, DISK)
-
-
-def unmount():
-    wait_for("the unmount", lambda: subprocess.run(["umount", "-R", DISK], capture_output=True).returncode == 0)
-
-
-def cut_first_start(syncs):
+def cut_first_start(server, disk, syncs):
     """Returns whether the server was ready before the cut."""
-    tracer = subprocess.Popen(
-        [
-            "strace",
-            "-f",
-            "--seccomp-bpf",
-            "-qq",
-            "-e",
-            "signal=none",
-            "-e",
-            "trace=fsync,fdatasync,syncfs",
-            "-e",
-            "inject=fsync,fdatasync,syncfs:delay_exit=2ms",
-            cluster.skiff,
-            "server",
-            "--data-dir",
-            cluster.data,
-            *cluster.flags,
-        ],
-        stderr=subprocess.PIPE,
-        text=True,
-        start_new_session=True,
-    )
-    disk = os.open(DISK, os.O_RDONLY)
-    try:
-        for line in tracer.stderr:
-            syncs -= "(DELAYED)" in line
-            if syncs == 0 or "skiff is ready" in line:
-                fcntl.ioctl(disk, FS_IOC_SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
-                return syncs > 0
-        raise harness.Failure("the first start failed: " + line)
-    finally:
-        os.close(disk)
-        os.killpg(tracer.pid, signal.SIGKILL)
-        tracer.communicate()
+    tracer = subprocess.Popen(STRACE + server.command_line(), stderr=subprocess.PIPE, text=True, start_new_session=True)
+    root = os.open(disk, os.O_RDONLY)
+    for line in tracer.stderr:
+        syncs -= "(DELAYED)" in line
+        if syncs == 0 or "skiff is ready" in line:
+            break
+    else:
+        pytest.fail("the first start failed: " + line)
+    fcntl.ioctl(root, FS_IOC_SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
+    os.close(root)
+    os.killpg(tracer.pid, signal.SIGKILL)
+    tracer.communicate()
+    unmount(disk)
+    run("mount", "-o", "loop", f"{disk}.img", disk)
+    return syncs > 0
 
 
-def cuts(*flags):
-    def step():
-        set_data_dir(DISK / "skiff")
-        cluster.flags = list(flags)
-        for syncs in itertools.count(1, STRIDE):
-            mount_new_disk()
-            was_ready = cut_first_start(syncs)
-            unmount()
-            run("mount", "-o", "loop", IMAGE, DISK)
-            try:
-                cluster.start(60)
-                cluster.kubectl("create", "secret", "generic", "written", "--from-literal=a=b")
-                cluster.kill()
-            except harness.Failure as failure:
-                raise harness.Failure(f"after a cut at fsync {syncs}: {failure}") from None
-            unmount()
-            if was_ready:
-                assert syncs > 20, f"only {syncs} fsyncs were seen"
-                return print(f"     cut at up to {syncs} fsyncs")
-
-    return step
+@pytest.mark.time_limit(3600)
+@pytest.mark.parametrize("flags", [[], pytest.param(["--cluster-init"], marks=pytest.mark.full)], ids=["single", "raft"])
+def test_server_starts_after_each_cut(flags, tmp_path, pytestconfig):
+    server = Server(*flags)
+    server.data = tmp_path / "skiff"
+    for syncs in itertools.count(1, 1 if pytestconfig.option.every_fsync else 13):
+        print("a cut at fsync", syncs)
+        mount_new(tmp_path)
+        was_ready = cut_first_start(server, tmp_path, syncs)
+        server.start().api.create(manifest("Secret", "written", stringData={"a": "b"}))
+        server.kill()
+        unmount(tmp_path)
+        if was_ready:
+            break
+    assert syncs > 20
 
 
-def a_root_key_that_its_owner_did_not_sync():
-    set_data_dir(HOME / "skiff")  # only the key is on the disk
-    mount_new_disk()
-    (DISK / "keys").write_bytes(base64.b64encode(os.urandom(32)))
-    cluster.flags = ["--disable", "kubelet,network,proxy,dns,ingress", "--encryption-keys", str(DISK / "keys")]
-    cut_first_start(sys.maxsize)
-    unmount()
-    run("mount", "-o", "loop", IMAGE, DISK)
-    cluster.start(60)
-    cluster.kill()
-    unmount()
-
-
-STEPS = [a_root_key_that_its_owner_did_not_sync, named("single_server", cuts()), named("raft", cuts("--cluster-init"))]
-try:
-    code = harness.run_steps("first_start_power_cuts", STEPS, cluster)
-finally:
-    subprocess.run(["umount", "-Rl", DISK], capture_output=True)
-    shutil.rmtree(HOME, ignore_errors=True)
-raise SystemExit(code)
+def test_root_key_that_its_owner_did_not_sync_survives(tmp_path):
+    mount_new(tmp_path)  # only the key is on this disk
+    (tmp_path / "keys").write_bytes(base64.b64encode(os.urandom(32)))
+    server = Server("--disable", "kubelet,network,proxy,dns,ingress", "--encryption-keys", tmp_path / "keys")
+    cut_first_start(server, tmp_path, sys.maxsize)
+    server.start().kill()

@@ -1,509 +1,394 @@
 """docs/guides/backup-and-restore.md and history-and-undo.md, as a new user would follow them."""
+import contextlib
 import json
 import os
+import pathlib
 import pty
 import re
 import select
-import shutil
 import signal
 import socket
 import subprocess
-import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
 
-import harness
-from harness import Cluster, check, wait_for
+import pytest
+
+from api import ALL, Api, ApiError, objects
+from clusters import NO_NODE, store_revision, wait_for_status
+from common import SKIFF, TIMEOUT, run, wait_for
+from manifests import deployment, manifest
+from nodes import Server
 from s3_server import S3
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-PORT = 6543
-FLAGS = [
-    "--https-port",
-    str(PORT),
-    "--bind-address",
-    "127.0.0.1",
-    "--disable",
-    "kubelet,network,proxy",
-    "--snapshot-schedule",
-    "6h",
-    "--snapshot-retention",
-    "2",
-]
-cluster = Cluster(flags=FLAGS)
-work = tempfile.mkdtemp(prefix="skiff-e2e-backup-")
-SNAPSHOT = os.path.join(work, "before-upgrade.snapshot")
-PASSPHRASE = os.path.join(work, "passphrase")
-seen = {}
+FLAGS = NO_NODE + "--https-port 6543 --bind-address 127.0.0.1 --snapshot-schedule 6h --snapshot-retention 2".split()
+WEB, SETTINGS, COUNTER = ("deployment", "web"), ("configmap", "settings"), "configmap/counter"
+MARLIN = "bWFybGlu"
+PASSPHRASE = "correct horse battery staple\n"
+REMOTE = "10.99.0.1"  # the API server refuses to proxy to loopback addresses
+CALLERS = """
+kind: List
+items:
+- &webhook
+  apiVersion: admissionregistration.k8s.io/v1
+  kind: MutatingWebhookConfiguration
+  metadata: {name: check}
+  webhooks:
+  - name: check.example.com
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    clientConfig: {url: "https://REMOTE:7600"}
+    rules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [limitranges]}]
+- {<<: *webhook, kind: ValidatingWebhookConfiguration}
+- apiVersion: v1
+  kind: Node
+  metadata: {name: remote}
+  status: {addresses: [{type: InternalIP, address: REMOTE}], daemonEndpoints: {kubeletEndpoint: {Port: 7600}}}
+- {apiVersion: v1, kind: Service, metadata: {name: remote}, spec: {type: ExternalName, externalName: REMOTE}}
+- apiVersion: apiregistration.k8s.io/v1
+  kind: APIService
+  metadata: {name: v1.remote.example.com}
+  spec:
+    group: remote.example.com
+    version: v1
+    groupPriorityMinimum: 100
+    versionPriority: 100
+    insecureSkipTLSVerify: true
+    service: {namespace: default, name: remote, port: 7600}
+"""
 
 
-def skiff(*args, ok=True):
-    return cluster.skiff_command(*args, "--data-dir", str(cluster.data), ok=ok)
+@pytest.fixture(scope="module")
+def server():
+    return Server(*FLAGS).start()
 
 
-def apply(text):
-    return cluster.kubectl("apply", "-f", "-", stdin=text)
-
-
-def deployment(replicas, image="web:1"):
-    return json.dumps(
-        {
-            "apiVersion": "apps/v1",
-            "kind": "Deployment",
-            "metadata": {"name": "web", "namespace": "shop"},
-            "spec": {
-                "replicas": replicas,
-                "selector": {"matchLabels": {"app": "web"}},
-                "template": {
-                    "metadata": {"labels": {"app": "web"}},
-                    "spec": {"containers": [{"name": "web", "image": image}]},
-                },
-            },
-        }
+@pytest.fixture
+def api(api):
+    """Its namespace has a Deployment, a ConfigMap and a Secret."""
+    api.wait("configmap", "kube-root-ca.crt")
+    api.create(
+        deployment("web", "web:1"),
+        manifest("ConfigMap", "settings", data={"colour": "red"}),
+        manifest("Secret", "password", data={"word": MARLIN}),
     )
+    api.wait(*WEB, lambda web: web["status"]["replicas"] == 1)
+    return api
 
 
-def start():
-    cluster.start()
-    cluster.kubectl("create", "namespace", "shop")
-    wait_for(
-        "the default account",
-        lambda: cluster.kubectl("-n", "shop", "get", "serviceaccount", "default", ok=False).returncode == 0,
-    )
-    apply(deployment(1))
-    cluster.kubectl("-n", "shop", "create", "configmap", "settings", "--from-literal=colour=red")
-    cluster.kubectl("-n", "shop", "create", "secret", "generic", "password", "--from-literal=word=swordfish")
+@pytest.fixture
+def skiff(server, api):
+    """Runs a command in the test's namespace. Returns its output, or with ok=False its error message."""
+
+    def skiff(*args, ok=True):
+        done = server.skiff(*args, "-n", api.namespace, ok=ok)
+        assert ok or done.returncode == 1
+        return done.stdout if ok else done.stderr
+
+    return skiff
 
 
-def history_of_an_object():
-    cluster.kubectl("-n", "shop", "scale", "deployment/web", "--replicas=3")
-    text = skiff("history", "deployment", "web", "-n", "shop").stdout
-    assert "created deployment.apps/web" in text
-    assert "spec.replicas: 1 \u2192 3" in text
-    assert "system:admin/kubectl" in text
-    assert "managedFields" not in text
-    changes = json.loads(skiff("history", "deployment", "web", "-n", "shop", "-o", "json").stdout)
-    assert changes[0]["verb"] == "created" and changes[0]["object"]["spec"]["replicas"] == 1, str(changes[0])[:300]
-    seen["one replica"] = changes[0]["revision"]
-    assert all(a["revision"] < b["revision"] for a, b in zip(changes, changes[1:])), "order"
+def changes(skiff, *args):
+    return json.loads(skiff("history", *args, "-o", "json"))
 
 
-def secrets_are_not_shown():
-    cluster.kubectl("-n", "shop", "patch", "secret", "password", "-p", '{"stringData":{"word":"marlin"}}')
-    text = skiff("history", "secret", "password", "-n", "shop").stdout
-    assert "data.word" in text and "not shown" in text, text
-    assert "c3dvcmRmaXNo" not in text and "bWFybGlu" not in text, text
+def replicas(api):
+    return api.get(*WEB)["spec"]["replicas"]
 
 
-def history_of_a_kind_and_a_namespace():
-    text = skiff("history", "configmaps", "-n", "shop").stdout
-    assert "created configmap/settings" in text
-    text = skiff("history", "-n", "shop", "--limit", "0").stdout
-    for name in ("deployment.apps/web", "configmap/settings", "secret/password"):
-        assert name in text, name + " is missing: " + text
+@pytest.fixture
+def before_scaling(api, skiff):
+    """Scales the Deployment to 3, and returns the revision that created it."""
+    api.patch(*WEB, {"spec": {"replicas": 3}}, subresource="scale")
+    api.wait(*WEB, lambda web: web["status"]["replicas"] == 3)
+    return changes(skiff, *WEB)[0]["revision"]
 
 
-def exact_reads():
-    at = f"?resourceVersion={seen['one replica']}&resourceVersionMatch=Exact"
-    path = "/apis/apps/v1/namespaces/shop/deployments"
-    one = json.loads(cluster.kubectl("get", "--raw", f"{path}/web{at}").stdout)
-    assert one["spec"]["replicas"] == 1, "GET"
-    many = json.loads(cluster.kubectl("get", "--raw", path + at).stdout)
-    assert [d["spec"]["replicas"] for d in many["items"]] == [1], "LIST"
+def test_history_of_an_object(server, api, skiff):
+    server.kubectl("-n", api.namespace, "scale", "deployment/web", "--replicas=3")
+    text = skiff("history", *WEB)
+    assert "created deployment.apps/web" in text and "spec.replicas: 1 → 3" in text
+    assert "system:admin/kubectl" in text and "managedFields" not in text
+    listed = changes(skiff, *WEB)
+    assert listed[0]["verb"] == "created" and listed[0]["object"]["spec"]["replicas"] == 1
+    assert all(a["revision"] < b["revision"] for a, b in zip(listed, listed[1:]))
 
 
-def history_outlives_the_process():
-    before = skiff("history", "deployment", "web", "-n", "shop").stdout
-    cluster.kill()
-    cluster.start()
-    after = skiff("history", "deployment", "web", "-n", "shop").stdout
-    assert after.startswith(before.splitlines()[0]) and "spec.replicas: 1 \u2192 3" in after, after
-    exact_reads()
-    at = f"limit=1&resourceVersion={seen['one replica']}&resourceVersionMatch=Exact"
-    page = json.loads(cluster.kubectl("get", "--raw", "/api/v1/namespaces?" + at).stdout)
-    rest = json.loads(
-        cluster.kubectl("get", "--raw", "/api/v1/namespaces?limit=100&continue=" + page["metadata"]["continue"]).stdout
-    )
-    names = [n["metadata"]["name"] for n in page["items"] + rest["items"]]
-    assert len(page["items"]) == 1 and names == sorted(set(names)) and "shop" in names, str(names)
+def test_secrets_are_not_shown(api, skiff):
+    api.patch("secret", "password", {"stringData": {"word": "swordfish"}})
+    text = skiff("history", "secret", "password")
+    assert "data.word" in text and "not shown" in text
+    assert "c3dvcmRmaXNo" not in text and MARLIN not in text
 
 
-def undo():
-    text = skiff("undo", "deployment", "web", "-n", "shop", "--dry-run").stdout
-    assert "(dry run)" in text and "3 \u2192 1" in text, text
-    assert cluster.json("-n", "shop", "get", "deployment", "web")["spec"]["replicas"] == 3, "a dry run changed something"
-    skiff("undo", "deployment", "web", "-n", "shop")
-    assert cluster.json("-n", "shop", "get", "deployment", "web")["spec"]["replicas"] == 1, "undo"
-    assert "skiff-undo" in skiff("history", "deployment", "web", "-n", "shop").stdout, "the undo's author"
-    changes = json.loads(skiff("history", "deployment", "web", "-n", "shop", "-o", "json").stdout)
-    undone = next(c["revision"] for c in changes if "skiff-undo" in c["author"])
-    skiff("undo", "deployment", "web", "-n", "shop", "--before-revision", str(undone))
-    assert cluster.json("-n", "shop", "get", "deployment", "web")["spec"]["replicas"] == 3, "undo of an undo"
-    skiff("undo", "deployment", "web", "-n", "shop", "--to-revision", str(seen["one replica"]))
-    assert cluster.json("-n", "shop", "get", "deployment", "web")["spec"]["replicas"] == 1, "--to-revision"
+def test_history_of_a_kind_and_of_a_namespace(skiff):
+    assert "created configmap/settings" in skiff("history", "configmaps")
+    text = skiff("history", "--limit", "0")
+    assert "deployment.apps/web" in text and "configmap/settings" in text and "secret/password" in text
 
 
-def undo_of_a_deletion():
-    uid = cluster.json("-n", "shop", "get", "configmap", "settings")["metadata"]["uid"]
-    seen["before"] = json.loads(cluster.kubectl("get", "--raw", "/skiff/v1/store").stdout)["revision"]
-    cluster.kubectl("-n", "shop", "delete", "configmap", "settings")
-    assert "deleted configmap/settings" in skiff("history", "configmap", "settings", "-n", "shop").stdout, "deleted"
-    skiff("undo", "configmap", "settings", "-n", "shop")
-    back = cluster.json("-n", "shop", "get", "configmap", "settings")
-    assert back["data"] == {"colour": "red"} and back["metadata"]["uid"] != uid, str(back)
+def test_history_and_exact_reads_outlive_the_process(server, api, skiff, before_scaling):
+    def check_exact_reads():
+        assert api.get(*WEB, **exact)["spec"]["replicas"] == 1
+        assert [one["spec"]["replicas"] for one in api.list("deployment", **exact)] == [1]
+
+    exact = {"resourceVersion": before_scaling, "resourceVersionMatch": "Exact"}
+    check_exact_reads()
+    before = skiff("history", *WEB)
+    server.kill()
+    server.start()
+    after = skiff("history", *WEB)
+    assert after.startswith(before.splitlines()[0]) and "spec.replicas: 1 → 3" in after
+    check_exact_reads()
+    page = api.get("namespace", None, limit=1, **exact)
+    (first,) = page["items"]
+    names = [first["metadata"]["name"], *api.names("namespace", limit=100, **{"continue": page["metadata"]["continue"]})]
+    assert names == sorted(set(names)) and api.namespace in names
 
 
-def what_cannot_be_undone():
-    rows = [
-        (("undo", "configmap", "never", "-n", "shop"), "nothing to undo"),
-        (("undo", "configmap", "settings", "-n", "shop", "--to-revision", "1"), "has been compacted|did not exist"),
-        (("undo", "-n", "shop"), "--to-revision"),
-        (("undo", "configmap", "-n", "shop"), "specify one object"),
-        (("history", "configmap", "never", "-n", "shop"), "does not exist"),
-        (("history", "nonsense", "x"), "resource type"),
-        (("history", "--since", "yesterday"), "--since yesterday: expected"),
-        (("undo", "configmap/settings", "-n", "shop", "--to", "2100-01-01T00:00:00Z"), "in the future"),
-        (("undo", "configmap/settings", "-n", "shop", "--to", "1h"), "did not exist"),
-        (("undo", "-n", "shop", "--to", "1h"), "namespace shop did not exist"),
-        (("undo", "-n", "shop", "--steps", "2"), "--to-revision"),
-        (("undo", "configmap/settings", "--steps", "2", "--to", "1m"), "only one of"),
-        (("undo", "configmap/settings", "--steps", "0"), "1 or more"),
-        (("undo", "configmap/settings", "--before-revision", "1"), "expected a revision"),
-    ]
-    for args, expected in rows:
-        done = skiff(*args, ok=False)
-        assert done.returncode == 1 and re.search(expected, done.stderr), f"{args}: {done.stderr}"
+def test_undo_of_a_change_before_a_restart(server, api, skiff, before_scaling):
+    server.kill()
+    server.start()
+    text = skiff("undo", *WEB, "--dry-run")
+    assert "(dry run)" in text and "3 → 1" in text and replicas(api) == 3
+    skiff("undo", *WEB)
+    assert replicas(api) == 1 and "skiff-undo" in skiff("history", *WEB)
+    undone = next(change["revision"] for change in changes(skiff, *WEB) if "skiff-undo" in change["author"])
+    skiff("undo", *WEB, "--before-revision", undone)
+    assert replicas(api) == 3
+    skiff("undo", *WEB, "--to-revision", before_scaling)
+    assert replicas(api) == 1
 
 
-def undo_of_a_namespace():
-    cluster.kubectl("-n", "shop", "create", "configmap", "extra", "--from-literal=a=b")
-    cluster.kubectl("-n", "shop", "delete", "deployment", "web")
-    cluster.kubectl("-n", "shop", "patch", "configmap", "settings", "-p", '{"data":{"colour":"blue"}}')
-    to = str(seen["before"])
-    plan = skiff("undo", "-n", "shop", "--to-revision", to, "--dry-run").stdout
-    for line in (
-        "deployment.apps/web recreated (dry run)",
-        "configmap/settings restored (dry run)",
-        "configmap/extra deleted (dry run)",
-    ):
-        assert line in plan, line + " is missing: " + plan
-    assert cluster.kubectl("-n", "shop", "get", "configmap", "extra", ok=False).returncode == 0, "a dry run deleted"
-    skiff("undo", "-n", "shop", "--to-revision", to)
-    assert cluster.json("-n", "shop", "get", "configmap", "settings")["data"]["colour"] == "red", "settings"
-    assert cluster.json("-n", "shop", "get", "deployment", "web")["spec"]["replicas"] == 1, "web"
-    assert cluster.kubectl("-n", "shop", "get", "configmap", "extra", ok=False).returncode != 0, "extra"
-    assert "unchanged" in skiff("undo", "-n", "shop", "--to-revision", to).stdout, "twice"
+def test_undo_of_a_deletion(api, skiff):
+    uid = api.get(*SETTINGS)["metadata"]["uid"]
+    api.delete(*SETTINGS)
+    assert "deleted configmap/settings" in skiff("history", *SETTINGS)
+    skiff("undo", *SETTINGS)
+    back = api.get(*SETTINGS)
+    assert back["data"] == {"colour": "red"} and back["metadata"]["uid"] != uid
 
 
-def undo_of_a_deleted_namespace():
-    cluster.kubectl("create", "namespace", "gone")
-    wait_for(
-        "the default account",
-        lambda: cluster.kubectl("-n", "gone", "get", "serviceaccount", "default", ok=False).returncode == 0,
-    )
-    cluster.kubectl("-n", "gone", "create", "configmap", "kept", "--from-literal=a=b")
-    to = json.loads(cluster.kubectl("get", "--raw", "/skiff/v1/store").stdout)["revision"]
-    cluster.kubectl("delete", "namespace", "gone")
-    text = skiff("undo", "-n", "gone", "--to-revision", str(to)).stdout
-    assert "namespace/gone recreated" in text and "0 failed" in text, text
-    assert cluster.json("-n", "gone", "get", "configmap", "kept")["data"] == {"a": "b"}, "kept"
+@pytest.mark.parametrize(
+    "command, reason",
+    [
+        ("undo configmap never", "nothing to undo"),
+        ("undo configmap settings --to-revision 1", "has been compacted|did not exist"),
+        ("undo", "--to-revision"),
+        ("undo configmap", "specify one object"),
+        ("history configmap never", "does not exist"),
+        ("history nonsense x", "resource type"),
+        ("history --since yesterday", "--since yesterday: expected"),
+        ("undo configmap/settings --to 2100-01-01T00:00:00Z", "in the future"),
+        ("undo configmap/settings --to 1h", "did not exist"),
+        ("undo --to 1h", "namespace test-[0-9]+ did not exist"),
+        ("undo --steps 2", "--to-revision"),
+        ("undo configmap/settings --steps 2 --to 1m", "only one of"),
+        ("undo configmap/settings --steps 0", "1 or more"),
+        ("undo configmap/settings --before-revision 1", "expected a revision"),
+    ],
+)
+def test_command_is_refused(skiff, command, reason):
+    assert re.search(reason, skiff(*command.split(), ok=False))
 
 
-class Counter:
-    """A ConfigMap with one value."""
-
-    def __init__(self, name, first, *more):
-        self.args = ["configmap/" + name, "-n", "walk"]
-        cluster.kubectl("create", "namespace", "walk", ok=False)
-        cluster.kubectl("-n", "walk", "create", "configmap", name, "--from-literal=n=" + first)
-        self.set(*more)
-
-    def set(self, *values):
-        for value in values:
-            cluster.kubectl("patch", *self.args, "-p", json.dumps({"data": {"n": value}}))
-
-    def undo(self, *flags):
-        skiff("undo", *self.args, *flags)
-        return cluster.json("get", *self.args)["data"]["n"]
-
-    def changes(self, *flags):
-        return json.loads(skiff("history", *self.args, "-o", "json", *flags).stdout)
+def test_undo_of_a_namespace(api, skiff):
+    undo = "undo", "--to-revision", store_revision(api)
+    api.delete(*SETTINGS)
+    skiff("undo", *SETTINGS)  # it has another UID now
+    api.create(manifest("ConfigMap", "extra", data={"a": "b"}))
+    api.delete(*WEB)
+    api.wait_list("pod", lambda pods: not pods)
+    api.patch(*SETTINGS, {"data": {"colour": "blue"}})
+    plan = skiff(*undo, "--dry-run")
+    for line in "deployment.apps/web recreated", "configmap/settings restored", "configmap/extra deleted":
+        assert f"{line} (dry run)" in plan
+    assert api.find("configmap", "extra")
+    skiff(*undo)
+    assert api.get(*SETTINGS)["data"]["colour"] == "red" and replicas(api) == 1 and not api.find("configmap", "extra")
+    assert "unchanged" in skiff(*undo)
 
 
-def undo_walks_back():
-    counter = Counter("walked", *"ababc")
-    assert [counter.undo(), counter.undo()] == ["b", "a"], "a second undo does not go further back"
-    counter.set("d")
-    cluster.kubectl("delete", *counter.args)
-    assert [counter.undo() for _ in range(4)] == list("daba"), "a change or a deletion after an undo"
-    assert "is as it was created" in skiff("undo", *counter.args, ok=False).stderr, "there is more to undo"
-    last = str(counter.changes()[4]["revision"])
-    assert counter.undo("--to-revision", last) == "c", "--to-revision does not restore what history shows"
-    assert "--before-revision" in skiff("undo", *counter.args, "--to-revision", last).stdout, "no hint"
-    assert "as far as --steps 4" in skiff("undo", *counter.args, "--steps", "5", ok=False).stderr, "too many steps"
-    assert counter.undo("--steps", "2") == "a" and counter.undo() == "b", "--steps"
-    assert counter.undo("--before-revision", last) == "b", "--before-revision"
+def test_undo_of_a_deleted_namespace(api, skiff):
+    before = store_revision(api)
+    api.delete("namespace", api.namespace)
+    text = skiff("undo", "--to-revision", before)
+    assert f"namespace/{api.namespace} recreated" in text and "0 failed" in text
+    assert api.get(*SETTINGS)["data"] == {"colour": "red"}
 
 
-def undo_and_history_take_times():
-    counter = Counter("timed", *"abcd")
-    times = [c["time"] for c in counter.changes()]
-    assert [c["object"]["data"]["n"] for c in counter.changes("--since", times[2])] == ["c", "d"], "--since"
-    assert len(counter.changes("--since", "1h")) == 4, "--since with an age"
-    assert counter.undo("--to", "0s") == "d" and counter.undo("--to", times[2]) == "c", "--to"
-    text = re.findall(r"^revision \d+  (\S+ \S+)", skiff("history", *counter.args).stdout, re.M)[-1]
-    assert counter.undo("--to", text) == "c", "the time that history shows does not include its change"
-    cluster.kubectl("-n", "walk", "create", "configmap", "later")
-    output = skiff("undo", "-n", "walk", "--to", times[1]).stdout
-    assert "configmap/later deleted" in output and "warning" not in output, output
-    assert counter.undo() == "a", "an undo does not continue where that of the namespace ended"
-    cluster.kubectl("delete", "namespace", "walk")
-    skiff("undo", "namespace", "walk", "--to", times[3])
-    assert cluster.json("get", *counter.args)["data"]["n"] == "d", "--to for a deleted namespace"
+def set_counter(api, values):
+    for value in values:
+        api.apply(manifest("ConfigMap", "counter", data={"n": value}))
+        time.sleep(0.002)  # the history has milliseconds
 
 
-def history_of_the_cluster():
-    """A user's change is found behind more changes by controllers than one response holds."""
-    cluster.kubectl("create", "priorityclass", "noticed", "--value=1")
-    cluster.kubectl("-n", "walk", "create", "deployment", "noise", "--image=none", "--replicas=600")
-    wait_for(
-        "the pods",
-        lambda: cluster.json("-n", "walk", "get", "deployment", "noise")["status"].get("replicas") == 600,
-        60,
-    )
-    cluster.kubectl("-n", "walk", "delete", "deployment", "noise")
-    wait_for("the deletion", lambda: not cluster.kubectl("-n", "walk", "get", "pods", "-o", "name").stdout, 60)
-    for flags in ([], ["-A"], ["--since", "1h"]):
-        text = skiff("history", *flags).stdout
+@pytest.fixture
+def undo(api, skiff):
+    """Undoes a change of the counter, and returns its value."""
+
+    def undo(*flags):
+        skiff("undo", COUNTER, *flags)
+        return api.get("configmap", "counter")["data"]["n"]
+
+    return undo
+
+
+def test_undo_walks_back(api, skiff, undo):
+    set_counter(api, "ababc")
+    assert [undo(), undo()] == ["b", "a"]
+    set_counter(api, "d")
+    api.delete("configmap", "counter")
+    assert [undo() for _ in range(4)] == list("daba")
+    assert "is as it was created" in skiff("undo", COUNTER, ok=False)
+    last = changes(skiff, COUNTER)[4]["revision"]
+    assert undo("--to-revision", last) == "c"
+    assert "--before-revision" in skiff("undo", COUNTER, "--to-revision", last)
+    assert "as far as --steps 4" in skiff("undo", COUNTER, "--steps", "5", ok=False)
+    assert [undo("--steps", "2"), undo(), undo("--before-revision", last)] == list("abb")
+
+
+def test_undo_and_history_take_times(server, api, skiff, undo):
+    set_counter(api, "abcd")
+    times = [change["time"] for change in changes(skiff, COUNTER)]
+    assert [change["object"]["data"]["n"] for change in changes(skiff, COUNTER, "--since", times[2])] == ["c", "d"]
+    assert len(changes(skiff, COUNTER, "--since", "1h")) == 4
+    assert [undo("--to", "0s"), undo("--to", times[2])] == ["d", "c"]
+    shown = re.findall(r"^revision \d+  (\S+ \S+)", skiff("history", COUNTER), re.M)[-1]
+    assert undo("--to", shown) == "c", "the time that history shows does not include its change"
+    api.create(manifest("ConfigMap", "later"))
+    output = skiff("undo", "--to", times[1])
+    assert "configmap/later deleted" in output and "warning" not in output
+    assert undo() == "a", "an undo does not continue where that of the namespace ended"
+    api.delete("namespace", api.namespace)
+    server.skiff("undo", "namespace", api.namespace, "--to", times[3])
+    assert api.get("configmap", "counter")["data"]["n"] == "d"
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_change_is_found_behind_more_changes_by_controllers_than_one_response_holds(server, api):
+    api.create(manifest("PriorityClass", "noticed", "scheduling.k8s.io/v1", value=1), deployment("noise", "none", 600))
+    api.wait("deployment", "noise", lambda noise: noise["status"]["replicas"] == 600)
+    api.delete("deployment", "noise")
+    api.wait_list("pod", lambda pods: not pods, labelSelector="app=noise")
+    for flags in [], ["-A"], ["--since", "1h"]:
+        text = server.skiff("history", *flags).stdout
         assert "created priorityclass.scheduling.k8s.io/noticed" in text
-        assert "deleted deployment.apps/noise in walk" in text and " pod/" not in text, text
-    assert "created namespace/shop" in text
-    revisions = [c["revision"] for c in json.loads(skiff("history", "pods", "-A", "-o", "json", "--limit", "0").stdout)]
+        assert f"deleted deployment.apps/noise in {api.namespace}" in text and " pod/" not in text
+    assert f"created namespace/{api.namespace}" in text
+    listed = json.loads(server.skiff("history", "pods", "-A", "-o", "json", "--limit", "0").stdout)
+    revisions = [change["revision"] for change in listed]
     assert len(revisions) >= 1200 and revisions == sorted(set(revisions)), "pages overlap or have gaps"
 
 
-def races_are_refused():
-    """Of two undos at once one may win; neither may overwrite what it has not seen."""
-    cluster.kubectl("-n", "shop", "create", "configmap", "raced", "--from-literal=n=0")
-    cluster.kubectl("-n", "shop", "patch", "configmap", "raced", "-p", '{"data":{"n":"1"}}')
-    args = [cluster.skiff, "undo", "configmap", "raced", "-n", "shop", "--data-dir", str(cluster.data)]
-    both = [subprocess.Popen(args, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) for _ in range(8)]
-    results = [p.communicate(timeout=30) + (p.returncode,) for p in both]
-    for out, err, code in results:
-        assert (code == 0) or ("modified concurrently" in err) or ("is as it was created" in err), err
-    written = [
-        c
-        for c in json.loads(skiff("history", "configmap", "raced", "-n", "shop", "-o", "json", "--limit", "0").stdout)
-        if "skiff-undo" in c["author"]
-    ]
-    restored = sum(1 for out, _, code in results if code == 0 and "restored" in out)
-    assert len(written) == restored == 1, f"{len(written)} undos written, {restored} reported"
+def test_one_of_concurrent_undos_wins(server, api, skiff):
+    set_counter(api, "01")
+    with ThreadPoolExecutor(8) as pool:
+        results = list(pool.map(lambda _: server.skiff("undo", COUNTER, "-n", api.namespace, ok=False), range(8)))
+    for done in results:
+        assert done.returncode == 0 or re.search("modified concurrently|is as it was created", done.stderr)
+    assert sum("skiff-undo" in change["author"] for change in changes(skiff, COUNTER, "--limit", "0")) == 1
+    assert sum(done.returncode == 0 and "restored" in done.stdout for done in results) == 1
 
 
-def snapshots():
-    text = skiff("snapshot", "save", SNAPSHOT).stdout
-    assert "revision" in text and os.path.exists(SNAPSHOT), text
-    assert os.stat(SNAPSHOT).st_mode & 0o077 == 0, "others can read it"
-    assert b"marlin" not in open(SNAPSHOT, "rb").read() and b"bWFybGlu" not in open(SNAPSHOT, "rb").read(), "a Secret in clear"
-    broken = os.path.join(work, "broken.snapshot")
-    data = open(SNAPSHOT, "rb").read()
-    open(broken, "wb").write(data[: len(data) // 2])
-    lines = skiff("snapshot", "ls", work).stdout.splitlines()
-    assert any("before-upgrade" in x and x.endswith("yes") for x in lines), str(lines)
-    assert any("broken" in x and "no:" in x for x in lines), str(lines)
+@pytest.fixture
+def snapshot(server, api, tmp_path):
+    """Its first half is beside it, as broken.snapshot."""
+    file = tmp_path / "whole.snapshot"
+    assert "revision" in server.skiff("snapshot", "save", file).stdout
+    file.with_stem("broken").write_bytes(file.read_bytes()[: file.stat().st_size // 2])
+    return file
 
+
+def test_snapshot_is_private_and_verified(server, snapshot):
+    assert snapshot.stat().st_mode & 0o077 == 0
+    assert b"marlin" not in snapshot.read_bytes() and MARLIN.encode() not in snapshot.read_bytes()
+    listing = server.skiff("snapshot", "ls", snapshot.parent).stdout
+    assert re.search("whole.*yes$", listing, re.M) and re.search("broken.*no:", listing)
+
+
+def test_one_scheduled_snapshot_is_listed(server):
     def scheduled():
-        text = skiff("snapshot", "ls").stdout
+        text = server.skiff("snapshot", "ls").stdout
         return "one every 21600 s" in text and text.count(" yes") == 1
 
     wait_for("the first scheduled snapshot", scheduled)
-    assert skiff("snapshot", "restore", SNAPSHOT, ok=False).returncode == 1, "restored under a running server"
+    server.kill()
+    server.start()
+    wait_for("the same snapshot", scheduled)
 
 
-def restore():
-    cluster.kubectl("-n", "shop", "delete", "configmap", "settings")
-    newest = json.loads(cluster.kubectl("get", "--raw", "/skiff/v1/store").stdout)["revision"]
-    cluster.stop()
-    broken = skiff("snapshot", "restore", os.path.join(work, "broken.snapshot"), ok=False)
-    assert broken.returncode == 1 and broken.stderr.count("\n") == 1, broken.stderr
-    offline = os.path.join(work, "offline.snapshot")
-    skiff("snapshot", "save", offline)
-    text = skiff("snapshot", "restore", SNAPSHOT).stdout
-    assert "restored" in text and "is kept as" in text, text
-    cluster.start()
-    assert cluster.json("-n", "shop", "get", "configmap", "settings")["data"]["colour"] == "red", "settings"
-    word = cluster.json("-n", "shop", "get", "secret", "password")["data"]["word"]
-    assert word == "bWFybGlu"
-    store = json.loads(cluster.kubectl("get", "--raw", "/skiff/v1/store").stdout)
-    assert store["revision"] > newest and store["compacted"] >= newest, f"{store}, before {newest}"
-    old = cluster.kubectl("get", "--raw", f"/api/v1/pods?resourceVersion={newest}&resourceVersionMatch=Exact", ok=False)
-    assert old.returncode != 0 and "too old" in old.stderr, old.stderr
-    cluster.kubectl("-n", "shop", "create", "configmap", "later", "--from-literal=a=b")
-    seen["later"] = json.loads(cluster.kubectl("get", "--raw", "/skiff/v1/store").stdout)["revision"]
-    cluster.kubectl("-n", "shop", "create", "configmap", "latest", "--from-literal=a=b")
+@contextlib.contextmanager
+def fork(server, revision):
+    """Yields a client of the copy. Its messages go to the file `fork` in server.files."""
+    command = [SKIFF, "fork", "--data-dir", server.data, "--https-port", "7543", "--revision", str(revision)]
+    with open(server.files / "fork", "w") as log:
+        process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True)
+    process.stdout.readline()
+    kubeconfig = pathlib.Path(re.search(r"--kubeconfig (\S+)", process.stdout.readline())[1])
+    wait_for("the kubeconfig", kubeconfig.exists)
+    wait_for("the fork", lambda: Api.from_kubeconfig(kubeconfig).attempt("GET", "/readyz").status == 200)
+    yield Api.from_kubeconfig(kubeconfig)
+    process.send_signal(signal.SIGINT)
+    process.communicate(timeout=TIMEOUT)
+    assert not kubeconfig.parent.exists(), "the copy was not removed"
 
 
-def fork():
-    process = subprocess.Popen(
-        [
-            cluster.skiff,
-            "fork",
-            "--data-dir",
-            str(cluster.data),
-            "--https-port",
-            "7543",
-            "--revision",
-            str(seen["later"]),
-        ],
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-    )
-    try:
-        process.stdout.readline()
-        line = process.stdout.readline()
-        kubeconfig = re.search(r"--kubeconfig (\S+)", line)
-        assert kubeconfig, line
-        kubeconfig = kubeconfig.group(1)
-        kubectl = [str(harness.tools_dir() / "kubectl"), "--kubeconfig", kubeconfig]
+class TestRestore:
+    """A restore cuts the history."""
 
-        def run(*args, stdin=None):
-            return subprocess.run(kubectl + list(args), capture_output=True, text=True, input=stdin, timeout=60)
+    def test_snapshot_is_restored_at_a_newer_revision(self, server, api, snapshot):
+        assert server.skiff("snapshot", "restore", snapshot, ok=False).returncode == 1, "the server is running"
+        api.delete(*SETTINGS)
+        newest = store_revision(api)
+        server.stop()
+        broken = server.skiff("snapshot", "restore", snapshot.with_stem("broken"), ok=False)
+        assert broken.returncode == 1 and broken.stderr.count("\n") == 1
+        server.skiff("snapshot", "save", snapshot.with_stem("offline"))
+        text = server.skiff("snapshot", "restore", snapshot).stdout
+        assert "restored" in text and "is kept as" in text
+        server.start()
+        assert api.get(*SETTINGS)["data"]["colour"] == "red" and api.get("secret", "password")["data"]["word"] == MARLIN
+        store = api.expect(200, "GET", "/skiff/v1/store")
+        assert store["revision"] > newest and store["compacted"] >= newest
+        with pytest.raises(ApiError, match="too old"):
+            api.list("pod", resourceVersion=newest, resourceVersionMatch="Exact")
 
-        wait_for("the fork", lambda: os.path.exists(kubeconfig) and run("get", "--raw=/readyz").stdout == "ok")
-        names = run("-n", "shop", "get", "configmaps").stdout
-        assert "later" in names and "latest" not in names, "the copy's objects: " + names
-        node = json.dumps({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "pretended"}})
-        run("apply", "-f", "-", stdin=node)
-        status = {
-            "status": {
-                "capacity": {"cpu": "8", "memory": "8Gi", "pods": "100"},
-                "allocatable": {"cpu": "8", "memory": "8Gi", "pods": "100"},
-                "conditions": [{"type": "Ready", "status": "True"}],
-            }
-        }
-        run("patch", "node", "pretended", "--subresource=status", "--type=merge", "-p", json.dumps(status))
-        run("apply", "-f", "-", stdin=deployment(4, "web:2"))
-        wait_for(
-            "the rollout in the copy",
-            lambda: "successfully rolled out"
-            in run("-n", "shop", "rollout", "status", "deployment/web", "--timeout=30s").stdout,
-            40,
-        )
-        here = cluster.json("-n", "shop", "get", "deployment", "web")
-        assert here["spec"]["replicas"] == 1, "the fork reached the original"
-    finally:
-        process.send_signal(signal.SIGINT)
-        process.wait(20)
-    assert not os.path.exists(os.path.dirname(kubeconfig)), "the copy was not removed"
+    def test_fork_rolls_out_without_changing_the_original(self, server, api, snapshot):
+        server.stop()
+        server.skiff("snapshot", "restore", snapshot)
+        server.start()
+        revision = api.create(manifest("ConfigMap", "later"))["metadata"]["resourceVersion"]
+        api.create(manifest("ConfigMap", "latest"))
+        with fork(server, revision) as copy:
+            copy = copy.in_namespace(api.namespace)
+            assert copy.find("configmap", "later") and not copy.find("configmap", "latest")
+            size = {"cpu": "8", "memory": "8Gi", "pods": "100"}
+            status = {"capacity": size, "allocatable": size, "conditions": [{"type": "Ready", "status": "True"}]}
+            copy.create(manifest("Node", "pretended", status=status))
+            copy.apply(deployment("web", "web:2", 4))
+            copy.wait_rollout(*WEB)
+            assert replicas(api) == 1
 
 
-def a_fork_does_not_call_the_original():
-    """Every address in the copied objects leads to one listener, which must get no connection from the fork."""
-
-    def rule(resource):
-        return {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": [resource]}
-
-    address = "10.99.0.1"  # the API server refuses to proxy to loopback addresses
-    subprocess.run(["ip", "address", "add", address, "dev", "lo"], check=True)
-    hook = {
-        "name": "check.example.com",
-        "admissionReviewVersions": ["v1"],
-        "sideEffects": "None",
-        "clientConfig": {"url": f"https://{address}:7600"},
-        "rules": [rule("limitranges")],
-    }
-    objects = [
-        {
-            "apiVersion": "admissionregistration.k8s.io/v1",
-            "kind": kind + "WebhookConfiguration",
-            "metadata": {"name": "check"},
-            "webhooks": [hook],
-        }
-        for kind in ("Mutating", "Validating")
-    ]
-    status = {
-        "addresses": [{"type": "InternalIP", "address": address}],
-        "daemonEndpoints": {"kubeletEndpoint": {"Port": 7600}},
-    }
-    objects += [
-        {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "remote"}, "status": status},
-        {
-            "apiVersion": "v1",
-            "kind": "Service",
-            "metadata": {"name": "remote"},
-            "spec": {"type": "ExternalName", "externalName": address},
-        },
-        {
-            "apiVersion": "apiregistration.k8s.io/v1",
-            "kind": "APIService",
-            "metadata": {"name": "v1.remote.example.com"},
-            "spec": {
-                "group": "remote.example.com",
-                "version": "v1",
-                "groupPriorityMinimum": 100,
-                "versionPriority": 100,
-                "insecureSkipTLSVerify": True,
-                "service": {"namespace": "default", "name": "remote", "port": 7600},
-            },
-        },
-    ]
-    manifest = json.dumps({"apiVersion": "v1", "kind": "List", "items": objects})
-    cluster.kubectl("create", "-f", "-", stdin=manifest)
-    revision = json.loads(cluster.kubectl("get", "--raw", "/skiff/v1/store").stdout)["revision"]
-    cluster.kubectl("delete", "-f", "-", stdin=manifest)
-    command = [cluster.skiff, "fork", "--data-dir", cluster.data, "--https-port", "7543", "--revision", str(revision)]
-    with socket.create_server((address, 7600)) as listener, subprocess.Popen(
-        command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
-    ) as process:
-        try:
-            process.stdout.readline()
-            kubeconfig = process.stdout.readline().split()[2]
-
-            def run(*args, stdin=None):
-                return cluster.kubectl("--kubeconfig", kubeconfig, *args, ok=False, stdin=stdin, seconds=60)
-
-            wait_for("the fork", lambda: run("get", "--raw=/readyz").stdout == "ok")
-            limits = {"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "l"}, "spec": {"limits": []}}
-            created = run("create", "-f", "-", stdin=json.dumps(limits))
-            assert created.returncode == 0 and 'skipped the admission webhook "check.' in created.stderr, created.stderr
-            for path in (
-                "/api/v1/nodes/remote/proxy/healthz",
-                "/api/v1/nodes/remote:7601/proxy/",
-                "/apis/remote.example.com/v1/things",
-            ):
-                assert run("get", "--raw", path).returncode != 0, f"{path} was served"
-            assert not select.select([listener], [], [], 0)[0], "the fork has connected to the original's addresses"
-        finally:
-            process.send_signal(signal.SIGINT)
-            output = process.communicate(timeout=20)[1]
-    assert "check.example.com" in output and "v1.remote.example.com" in output, "the fork did not announce it: " + output
-
-
-def sealed_snapshots():
-    """State and keys in one file, here and in a bucket."""
-    seen["s3"] = S3(work, 9443)
-    open(PASSPHRASE, "w").write("correct horse battery staple\n")
-    cluster.stop()
-    cluster.flags += ["--snapshot-passphrase-file", PASSPHRASE, "--snapshot-s3", "s3://backups/home"] + seen["s3"].flags
-    cluster.start()
-    copied = wait_for("the first copy", lambda: list(seen["s3"].objects))
-    assert copied[0].startswith("home/skiff-") and copied[0].endswith(".snapshot.age"), str(copied)
-    bytes_there = seen["s3"].objects[copied[0]]
-    assert bytes_there.startswith(b"age-encryption.org/v1\n") and b"marlin" not in bytes_there, "sealed"
-    text = cluster.skiff_command("snapshot", "ls", "s3://backups/home", *seen["s3"].flags).stdout
-    assert copied[0][len("home/") :] in text
-    seen["s3"].refuses = True
-    cluster.kubectl("-n", "shop", "create", "configmap", "last", "--from-literal=a=b")
-    cluster.kubectl("create", "--raw", "/skiff/v1/snapshots", "-f", "/dev/null")
-    wait_for("a warning", lambda: "failed to upload snapshot" in skiff("status").stdout)
-    assert "AccessDenied" in skiff("snapshot", "ls").stdout, "why"
-    wait_for("an event", lambda: "SnapshotFailed" in cluster.kubectl("get", "events", "-A").stdout)
-    seen["s3"].refuses = False
-    by_hand = os.path.join(work, "by-hand.snapshot.age")
-    skiff("snapshot", "save", by_hand, "--passphrase-file", PASSPHRASE)
-    lines = cluster.skiff_command("snapshot", "ls", work, "--passphrase-file", PASSPHRASE).stdout.splitlines()
-    assert any("by-hand" in x and x.endswith("yes") for x in lines), str(lines)
-    skiff("snapshot", "save", "s3://backups/home", "--passphrase-file", PASSPHRASE, *seen["s3"].flags)
+@pytest.mark.isolated
+def test_fork_does_not_call_the_addresses_of_the_original(server):
+    run("ip", "address", "add", REMOTE, "dev", "lo")
+    callers = list(objects(CALLERS.replace("REMOTE", REMOTE)))
+    revision = server.api.create(*callers)["metadata"]["resourceVersion"]
+    for one in callers:
+        server.api.delete(one["kind"], one["metadata"]["name"])
+    server.restart()  # so that none of its own calls is under way
+    with socket.create_server((REMOTE, 7600)) as listener, fork(server, revision) as copy:
+        created = copy.request("POST", copy.path("limitrange"), manifest("LimitRange", "l", spec={"limits": []}))
+        assert created.status == 201 and r"skipped the admission webhook \"check." in "".join(created.warnings)
+        for path in "nodes/remote/proxy/healthz", "nodes/remote:7601/proxy/":
+            assert copy.request("GET", "/api/v1/" + path).status >= 400
+        assert copy.request("GET", "/apis/remote.example.com/v1/things").status >= 400
+        assert not select.select([listener], [], [], 0)[0]
+    messages = (server.files / "fork").read_text()
+    assert "check.example.com" in messages and "v1.remote.example.com" in messages
 
 
 def age(*args):
@@ -512,110 +397,75 @@ def age(*args):
     if pid == 0:
         os.execvp("age", ["age", *args])
     output = b""
-    while True:
-        try:
+    with contextlib.suppress(OSError):  # it has ended
+        while True:
             output += os.read(terminal, 1000)
-        except OSError:  # it has ended
-            break
-        if output.endswith(b": "):
-            os.write(terminal, open(PASSPHRASE, "rb").read())
-            output = b""
-    os.close(terminal)
-    assert os.waitpid(pid, 0)[1] == 0, output.decode()
+            if output.endswith(b": "):
+                os.write(terminal, PASSPHRASE.encode())
+                output = b""
+    assert os.waitpid(pid, 0)[1] == 0, output
 
 
-def a_backup_does_not_need_skiff():
-    """age and skiff can decrypt each other's files."""
-    if shutil.which("age") is None:
-        harness.skip_case("needs age")
-        return
-    archive, again = os.path.join(work, "opened.tar"), os.path.join(work, "again.snapshot.age")
-    age("-d", "-o", archive, os.path.join(work, "by-hand.snapshot.age"))
-    names = subprocess.run(["tar", "tf", archive], capture_output=True, text=True, check=True).stdout.split()
-    assert {"about.json", "pki/ca.key", "pki/encryption.keys", "state.snapshot"} <= set(names), str(names)
-    age("-p", "-o", again, archive)
-    lines = cluster.skiff_command("snapshot", "ls", work, "--passphrase-file", PASSPHRASE).stdout.splitlines()
-    assert any("again" in x and x.endswith("yes") for x in lines), str(lines)
+class TestEncryptedSnapshots:
+    """State and keys in one file, here and in a bucket. Each use of the passphrase takes about a second of CPU time."""
 
+    BUCKET = "s3://backups/home"
 
-def a_new_machine():
-    """One command makes an empty data directory that cluster: Secrets can be read, and old kubeconfigs are good."""
-    kubeconfig = os.path.join(work, "old-kubeconfig")
-    shutil.copy(cluster.kubeconfig, kubeconfig)
-    cluster.stop()
-    other = os.path.join(work, "new-machine")
-    wrong = os.path.join(work, "wrong")
-    open(wrong, "w").write("correct horse battery stable\n")
-    sealed = os.path.join(work, "by-hand.snapshot.age")
-    cut = os.path.join(work, "cut.snapshot.age")
-    open(cut, "wb").write(open(sealed, "rb").read()[:-1000])
-    for path, passphrase, why in (
-        (sealed, wrong, "passphrase"),
-        (cut, PASSPHRASE, "truncated"),
-        ("s3://backups/nowhere", PASSPHRASE, "no snapshot"),
-    ):
-        done = cluster.skiff_command(
-            "snapshot",
-            "restore",
-            path,
-            "--passphrase-file",
-            passphrase,
-            "--data-dir",
-            other,
-            *seen["s3"].flags,
-            ok=False,
-        )
-        assert done.returncode == 1 and why in done.stderr and done.stderr.count("\n") == 1, done.stderr
-        assert not os.path.exists(other), "something was left behind"
-    new = Cluster(flags=FLAGS)
-    try:
-        text = cluster.skiff_command(
-            "snapshot",
-            "restore",
-            "s3://backups/home",
-            "--passphrase-file",
-            PASSPHRASE,
-            "--data-dir",
-            str(new.data),
-            *seen["s3"].flags,
-        ).stdout
-        assert "and the cluster's keys" in text
+    @pytest.fixture(scope="class")
+    def s3(self, server):
+        return S3(server.files, 9443)
+
+    @pytest.fixture(scope="class")
+    def passphrase(self, server):
+        return "--passphrase-file", server.write("passphrase", PASSPHRASE)
+
+    @pytest.fixture
+    def sealed(self, server, passphrase, tmp_path):
+        server.skiff("snapshot", "save", tmp_path / "by-hand.snapshot.age", *passphrase)
+        return tmp_path / "by-hand.snapshot.age"
+
+    @pytest.mark.full
+    @pytest.mark.isolated
+    def test_server_uploads_them_and_reports_a_failure(self, server, api, s3, passphrase):
+        server.restart("--snapshot-passphrase-file", passphrase[1], "--snapshot-s3", self.BUCKET, *s3.flags)
+        key, content = wait_for("the first copy", lambda: list(s3.objects.items()))[0]
+        assert key.startswith("home/skiff-") and key.endswith(".snapshot.age")
+        assert content.startswith(b"age-encryption.org/v1\n") and b"marlin" not in content
+        assert key.removeprefix("home/") in run(SKIFF, "snapshot", "ls", self.BUCKET, *s3.flags).stdout
+        s3.refuses = True
+        api.create(manifest("ConfigMap", "last"))
+        api.expect(200, "POST", "/skiff/v1/snapshots")
+        wait_for_status(server, "failed to upload snapshot")
+        assert "AccessDenied" in server.skiff("snapshot", "ls").stdout
+        api.wait_list("event", namespace=ALL, fieldSelector="reason=SnapshotFailed")
+
+    @pytest.mark.full
+    def test_age_and_skiff_decrypt_each_others_files(self, sealed, passphrase, tmp_path):
+        age("-d", "-o", tmp_path / "opened.tar", sealed)
+        names = run("tar", "tf", tmp_path / "opened.tar").stdout.split()
+        assert {"about.json", "pki/ca.key", "pki/encryption.keys", "state.snapshot"} <= set(names)
+        age("-p", "-o", tmp_path / "again.snapshot.age", tmp_path / "opened.tar")
+        listing = run(SKIFF, "snapshot", "ls", tmp_path, *passphrase).stdout
+        assert re.search("by-hand.*yes$", listing, re.M) and re.search("again.*yes$", listing, re.M)
+
+    @pytest.mark.full
+    def test_failed_restore_leaves_nothing(self, server, s3, sealed, passphrase, tmp_path):
+        (tmp_path / "cut.snapshot.age").write_bytes(sealed.read_bytes()[:-1000])
+        for reason, *args in (
+            ("passphrase", sealed, "--passphrase-file", server.write("wrong", "correct horse battery stable\n")),
+            ("truncated", tmp_path / "cut.snapshot.age", *passphrase),
+            ("no snapshot", "s3://backups/nowhere", *passphrase),
+        ):
+            done = run(SKIFF, "snapshot", "restore", *args, "--data-dir", tmp_path / "new", *s3.flags, ok=False)
+            assert done.returncode == 1 and reason in done.stderr and done.stderr.count("\n") == 1
+            assert not (tmp_path / "new").exists()
+
+    @pytest.mark.isolated
+    def test_new_machine_gets_the_newest_and_accepts_the_old_kubeconfig(self, server, api, s3, passphrase):
+        s3.objects["home/skiff-20010101T000000Z-r1.snapshot.age"] = b"older"
+        server.skiff("snapshot", "save", self.BUCKET, *passphrase, *s3.flags)
+        server.stop()
+        new = Server(*FLAGS)
+        assert "and the cluster's keys" in new.skiff("snapshot", "restore", self.BUCKET, *passphrase, *s3.flags).stdout
         new.start()
-        new.kubeconfig = kubeconfig
-        assert new.json("-n", "shop", "get", "secret", "password")["data"]["word"] == "bWFybGlu", "the Secret"
-        assert new.json("-n", "shop", "get", "configmap", "last")["data"] == {"a": "b"}, "the last change"
-    finally:
-        new.remove()
-        seen["s3"].stop()
-
-
-def clean_up():
-    subprocess.run(["rm", "-rf", work], check=True)
-
-
-STEPS = [
-    start,
-    history_of_an_object,
-    secrets_are_not_shown,
-    history_of_a_kind_and_a_namespace,
-    exact_reads,
-    history_outlives_the_process,
-    undo,
-    undo_of_a_deletion,
-    what_cannot_be_undone,
-    undo_of_a_namespace,
-    undo_of_a_deleted_namespace,
-    undo_walks_back,
-    undo_and_history_take_times,
-    history_of_the_cluster,
-    races_are_refused,
-    snapshots,
-    restore,
-    fork,
-    a_fork_does_not_call_the_original,
-    sealed_snapshots,
-    a_backup_does_not_need_skiff,
-    a_new_machine,
-    clean_up,
-]
-raise SystemExit(harness.run_steps("history", STEPS, cluster))
+        assert api.get("secret", "password")["data"]["word"] == MARLIN and api.get(*SETTINGS)["data"]["colour"] == "red"

@@ -2,142 +2,116 @@
 import json
 import re
 
-import harness
+import pytest
+
+import images
 import k3s_data
-from harness import check, wait_for
+import x509
+from api import Api, tls_context
+from clusters import SECRETS
+from common import wait_for
 from k3s_data import AGENT, AGENT_VOLUME, SERVER
-from systemd_machines import SystemdMachines
+from manifests import BUSYBOX, pod_with_volume
+from systemd_machines import SystemdMachine
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-machines = SystemdMachines(SERVER, AGENT, "second", "third")
-first, agent, second, third = machines.all
 K3S = "/var/lib/rancher/k3s"
-recorded = k3s_data.make_server(first.path(K3S), "kine")
-tls = first.path(K3S) / "server/tls"
-reports = {}
-
-
-def kubectl(arguments):
-    return first.shell(f"kubectl --kubeconfig /var/lib/skiff/kubeconfig {arguments}")
-
-
-def node(name):
-    return json.loads(kubectl(f"get node {name} -o json"))
+TLS = K3S + "/server/tls"
 
 
 def migrate(machine, flags=""):
-    """Returns the command that the report ends with."""
-    (machine.path(K3S) / "agent/images").mkdir()
-    harness.docker_archive(machine.path(K3S) / "agent/images/busybox.tar", "local/busybox:1", ["sh"])
-    reports[machine] = machine.shell(f"skiff migrate {flags}")
-    return reports[machine].split("To start skiff, run: ")[1].strip()
+    """Returns the report, and the command that it ends with."""
+    machine.path(K3S + "/agent/images").mkdir()
+    images.docker_archive(machine.path(K3S + "/agent/images/busybox.tar"), BUSYBOX, ["sh"])
+    return machine.shell(f"skiff migrate {flags}").strip().split("To start skiff, run: ")
 
 
-def join(machine, command, name):
-    flags = re.search(rf"^  {name}(?: \(server\))?(?:, with |$)(.*)", reports[first], re.M)[1]
-    machine.shell(f"{command} {flags}".replace("--server URL --token TOKEN", join_flags()))
-
-
-def join_flags():
-    token = re.search(r"skiff10::\S+", first.shell("skiff token create"))[0]
-    return f"--server https://{first.ip}:6443 --token {token}"
-
-
-def move_node(machine, name):
-    before = node(name)
-    machine.shell("hostname renamed")
-    join(machine, migrate(machine, "--node-only"), name)
-    wait_for("its kubelet", lambda: "+skiff" in node(name)["status"]["nodeInfo"]["kubeletVersion"], 60)
-    after = node(name)
-    assert after["metadata"]["uid"] == before["metadata"]["uid"], "the Node was replaced"
-    assert after["spec"]["podCIDR"] == before["spec"]["podCIDR"], "the pod range has changed"
-
-
-def the_first_server_is_imported():
+def import_the_first_server(first):
+    """Returns the flags that the report gives for each other node."""
     arguments = "server --server https://box:6443 --node-label rack=2"
     k3s_data.insert_node(first.path(K3S) / "server/db/state.db", "second", 2, arguments, "v1.34.1+k3s1")
     wants = "/etc/systemd/system/multi-user.target.wants"
     report = first.shell(f"mkdir {wants}; touch {wants}/k3s.service; skiff migrate --dry-run; rm -r {wants}")
     assert "systemctl disable k3s," in report
-    first.shell(migrate(first) + " -- --cluster-init")
+    report, command = migrate(first)
+    first.shell(command + " -- --cluster-init")
+    return {n: re.search(rf"^  {n}(?: \(server\))?(?:, with |$)(.*)", report, re.M)[1] for n in (AGENT, "second")}
 
 
-def another_machine_cannot_take_the_name_of_an_imported_node():
+def check_that_imported_names_cannot_be_taken(first, other):
     """Neither with only a token, nor with the certificate of another node as well."""
     for name in AGENT, "second":
-        output = third.shell(f"command skiff agent -d /run/{name} --node-name {name} {join_flags()} 2>&1 || true")
+        output = other.shell(f"command skiff agent -d /run/{name} --node-name {name} {first.join_flags()} 2>&1 || true")
         assert "belongs to another machine" in output
-    k3s_data.make_agent(third.home / "k3s", tls, "second")
-    third.shell(f"skiff migrate --from k3s -d /run/other --config other.yaml --node-name {AGENT}")
-    output = third.shell(f"command skiff agent -d /run/other {join_flags()} 2>&1 || true")
+    k3s_data.make_agent(other.home / "k3s", first.path(TLS), "second")
+    other.shell(f"skiff migrate --from k3s -d /run/other --config other.yaml --node-name {AGENT}")
+    output = other.shell(f"command skiff agent -d /run/other {first.join_flags()} 2>&1 || true")
     assert "may only request certificates for system:node:second" in output
 
 
-def an_agent_joins_with_its_name_and_volume():
-    k3s_data.make_agent(agent.path(K3S), tls, AGENT)
-    k3s_data.write(agent.path(K3S) / f"storage/{AGENT_VOLUME}_default_readings/file", "21")
-    move_node(agent, AGENT)
-    volumes = [{"name": "v", "persistentVolumeClaim": {"claimName": "readings"}}]
-    pod = harness.busybox_pod("reader", container={"volumeMounts": [{"name": "v", "mountPath": "/v"}]}, volumes=volumes)
-    kubectl(f"create -f - <<'END'\n{json.dumps(pod)}\nEND")
-    wait_for("the volume's data", lambda: kubectl("exec reader -- cat /v/file || true") == "21", 90)
-    fetch = "exec reader -- sh -c 'timeout 10 wget -qO- http://web' || true"
-    wait_for("a pod on the server", lambda: "hello" in kubectl(fetch), 90)
+def move_node(first, machine, name, flags):
+    before = first.api().get("node", name)
+    k3s_data.make_agent(machine.path(K3S), first.path(TLS), name)
+    machine.shell("hostname renamed")
+    _, command = migrate(machine, "--node-only")
+    machine.shell(f"{command} {flags[name]}".replace("--server URL --token TOKEN", first.join_flags()))
+    after = first.api().wait("node", name, lambda node: "+skiff" in node["status"]["nodeInfo"]["kubeletVersion"])
+    assert after["metadata"]["uid"] == before["metadata"]["uid"]
+    assert after["spec"]["podCIDR"] == before["spec"]["podCIDR"]
 
 
-def containers_start_after_k3s_is_uninstalled():
-    """Its script deletes the names of all pods' network namespaces."""
+def check_the_agents_volume_and_network(api, agent):
+    api.create(pod_with_volume("reader", persistentVolumeClaim={"claimName": "readings"}))
+    address = api.wait_ready("reader")["status"]["podIP"]
+    wait_for("the volume's data", lambda: api.sh("reader", "cat /v/file", ok=False) == "21")
+    wait_for("a pod on the server", lambda: "hello" in api.sh("reader", "timeout 10 wget -qO- http://web", ok=False))
+    # The script that uninstalls k3s deletes the names of all pods' network namespaces.
     agent.shell("cd /run/netns; for name in cni-*; do ip netns delete $name; done")
-    kubectl("debug reader --profile=general --image=local/busybox:1 -c later -- sleep 1000")
-    address = kubectl("get pod reader -o jsonpath={.status.podIP}")
-    routes = "exec reader -c later -- cat /proc/net/fib_trie || true"
-    wait_for("a new container in the pod's network", lambda: address in kubectl(routes).split(), 60, 0.5)
+    later = {"name": "later", "image": BUSYBOX, "command": ["sleep", "1000"]}
+    api.patch("pod", "reader", {"spec": {"ephemeralContainers": [later]}}, subresource="ephemeralcontainers")
+    wait_for(
+        "a new container in the pod's network",
+        lambda: address in api.sh("reader", "cat /proc/net/fib_trie", container="later", ok=False).split(),
+    )
 
 
-def its_name_is_bound_to_its_new_key():
+def check_that_the_name_is_bound_to_the_new_key(agent):
     """So it can join again with a token, as after a rotation of the CA."""
     agent.shell("systemctl stop skiff; cd /var/lib/skiff; rm kubeconfig pki/node.crt pki/imported-node.*")
     agent.shell("systemctl start skiff")
-    wait_for("a new certificate", lambda: agent.shell("find /var/lib/skiff/pki -name node.crt"), 60)
+    wait_for("a new certificate", lambda: agent.shell("find /var/lib/skiff/pki -name node.crt"))
 
 
-def a_server_of_k3s_and_a_new_one_join():
-    k3s_data.make_agent(second.path(K3S), tls, "second")
-    (second.path(K3S) / "server/tls").mkdir(parents=True)
-    move_node(second, "second")
-    join(third, "skiff install -- --server URL --token TOKEN", "second")
-
-    def voters():
-        servers = json.loads(first.shell("skiff status -o json || true"))["servers"]
-        return [s["healthy"] and s["role"] in ("voter", "leader") for s in servers] == [True] * 3
-
-    wait_for("three voters", voters, 60)
+def has_three_voters(machine):
+    servers = json.loads(machine.shell("skiff status -o json || true"))["servers"]
+    return [s["healthy"] and s["role"] in ("voter", "leader") for s in servers] == [True] * 3
 
 
-def the_new_servers_accept_the_old_credentials_without_the_first():
+def check_old_credentials(machine, tls, tokens):
+    admin = Api(f"https://{machine.ip}:6443", tls_context(tls / "server-ca.crt", **x509.key_pair(tls / "client-admin")))
+    patch = {"metadata": {"labels": {"via": machine.ip}}}
+    wait_for("a write", lambda: "Y2FuYXJ5LTdmM2E=" in admin.attempt("PATCH", f"{SECRETS}/password", patch).text)
+    for token in tokens:
+        assert "reader" in admin.as_user(token.strip()).names("pod")
+
+
+@pytest.mark.full
+def test_cluster_moves_node_by_node_and_a_node_can_go_back():
+    first, agent, second, third = map(SystemdMachine, (SERVER, AGENT, "second", "third"))
+    tokens = k3s_data.make_server(first.path(K3S), "kine")["tokens"]
+    flags = import_the_first_server(first)
+    check_that_imported_names_cannot_be_taken(first, third)
+
+    k3s_data.write(agent.path(K3S) / f"storage/{AGENT_VOLUME}_default_readings/file", "21")
+    move_node(first, agent, AGENT, flags)
+    check_the_agents_volume_and_network(first.api(), agent)
+    check_that_the_name_is_bound_to_the_new_key(agent)
+
+    second.path(TLS).mkdir(parents=True)  # it was a server
+    move_node(first, second, "second", flags)
+    third.shell(f"skiff install -- {first.join_flags()} {flags['second']}")
+    wait_for("three voters", lambda: has_three_voters(first))
     first.shell("systemctl stop skiff")
     for machine in second, third:
-        client = f"kubectl --server https://{machine.ip}:6443 --certificate-authority {tls}/server-ca.crt"
-        admin = f"{client} --client-certificate {tls}/client-admin.crt --client-key {tls}/client-admin.key"
-        write = f"{admin} label --overwrite secret password via={machine.ip} -o yaml || true"
-        wait_for("a write", lambda: "Y2FuYXJ5LTdmM2E=" in machine.shell(write), 60)
-        for token in recorded["tokens"]:
-            assert "reader" in machine.shell(f"{client} --token {token.strip()} get pods"), "the pods"
+        check_old_credentials(machine, first.path(TLS), tokens)
 
-
-def a_node_can_go_back_to_k3s():
     agent.shell(f"skiff uninstall --yes; test ! -L /var/lib/kubelet; grep -r 21 {K3S}/storage; skiff migrate --dry-run")
-
-
-STEPS = [
-    the_first_server_is_imported,
-    another_machine_cannot_take_the_name_of_an_imported_node,
-    an_agent_joins_with_its_name_and_volume,
-    containers_start_after_k3s_is_uninstalled,
-    its_name_is_bound_to_its_new_key,
-    a_server_of_k3s_and_a_new_one_join,
-    the_new_servers_accept_the_old_credentials_without_the_first,
-    a_node_can_go_back_to_k3s,
-]
-raise SystemExit(harness.run_steps("migrate_cluster", STEPS, machines))

@@ -1,15 +1,15 @@
 """`skiff undo` restores what tools rely on besides values: field managers and owners. It names whatever it leaves out.
-tests/e2e/apimachinery/sample_operator.py tests it with an operator."""
-import json
-import subprocess
+e2e.sample_operator tests it with an operator."""
+import pytest
 
-import harness
-from harness import Cluster, check, wait_for
+import tools
+from clusters import store_revision
+from common import run
+from manifests import RBAC, manifest
+from nodes import Server
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = Cluster(flags=["--disable", "kubelet,network,proxy,dns,ingress"])
-CHART = cluster.data / "chart"
+TOP, MIDDLE, LEAF = ("ConfigMap", "top"), ("ConfigMap", "middle"), ("Secret", "leaf")
+WORD = {"word": "YQ=="}
 TEMPLATE = """
 apiVersion: apps/v1
 kind: Deployment
@@ -27,150 +27,125 @@ spec: {selector: {app: web}, ports: [{port: 80}]}
 """
 
 
-def kubectl(*args, **more):
-    return cluster.kubectl("-n", "app", *args, **more)
+@pytest.fixture(scope="module")
+def server():
+    return Server("--disable", "kubelet,network,proxy,dns,ingress").start()
 
 
-def get(name):
-    return json.loads(kubectl("get", name, "-o", "json", "--show-managed-fields", "--ignore-not-found").stdout or "{}")
+@pytest.fixture
+def undo(server, api):
+    return lambda *args: server.skiff("undo", *args, "-n", api.namespace).stdout
 
 
-def undo(*args):
-    return cluster.skiff_command("undo", *args, "-n", "app", "--data-dir", str(cluster.data)).stdout
+@pytest.fixture
+def helm(server, api, tmp_path):
+    """Installs the chart "." as the release "web", and returns a function that runs Helm."""
+
+    def helm(command):
+        run(tools.helm(), "--kubeconfig", server.kubeconfig, "-n", api.namespace, *command.split(), cwd=tmp_path)
+
+    (tmp_path / "templates").mkdir()
+    (tmp_path / "Chart.yaml").write_text("apiVersion: v2\nname: web\nversion: 1.0.0\n")
+    (tmp_path / "templates/web.yaml").write_text(TEMPLATE)
+    helm("install web . --set tag=1")
+    return helm
 
 
-def helm(*args):
-    done = subprocess.run(
-        [harness.tools_dir() / "helm", "--kubeconfig", cluster.kubeconfig, "-n", "app", *args],
-        capture_output=True,
-        text=True,
-        timeout=120,
-    )
-    assert done.returncode == 0, f"helm {args}: {done.stderr}"
-
-
-def image():
-    return get("deployment/web")["spec"]["template"]["spec"]["containers"][0]["image"]
-
-
-def delete(*args):
-    kubectl("delete", *args, "--timeout=60s")
-
-
-def apply(kind, name, owner=None, **fields):
-    metadata = {"name": name}
+def apply(api, kind, name, owner=None, **fields):
+    """Fails if another manager owns a field."""
     if owner:
-        found = get(owner)
-        metadata["ownerReferences"] = [
-            {
-                "apiVersion": found["apiVersion"],
-                "kind": found["kind"],
-                "name": found["metadata"]["name"],
-                "uid": found["metadata"]["uid"],
-                "controller": True,
-            }
-        ]
-    document = {"apiVersion": "v1", "kind": kind, **fields, "metadata": {**metadata, **fields.get("metadata", {})}}
-    kubectl("apply", "--server-side", "-f", "-", stdin=json.dumps(document))
+        reference = {"apiVersion": "v1", "kind": owner[0], "name": owner[1], "uid": api.get(*owner)["metadata"]["uid"]}
+        fields["metadata"] = {"ownerReferences": [{**reference, "controller": True}]}
+    return api.apply(manifest(kind, name, **fields), force=False)
 
 
-def is_owner(owner, dependent):
-    return [o["uid"] for o in get(dependent)["metadata"].get("ownerReferences", [])] == [get(owner)["metadata"]["uid"]]
+def is_owner(api, owner, dependent):
+    references = api.get(*dependent)["metadata"].get("ownerReferences", [])
+    return [one["uid"] for one in references] == [api.get(*owner)["metadata"]["uid"]]
 
 
-def helm_and_apply_work_after_each_kind_of_undo():
-    cluster.start()
-    (CHART / "templates").mkdir(parents=True)
-    (CHART / "Chart.yaml").write_text("apiVersion: v2\nname: web\nversion: 1.0.0\n")
-    (CHART / "templates" / "web.yaml").write_text(TEMPLATE)
-    helm("install", "web", CHART, "--create-namespace", "--set", "tag=1")
-
-    def edit():
-        kubectl("set", "image", "deployment/web", "web=mistake")
-        kubectl("patch", "configmap", "applied", "-p", '{"data": {"a": "mistake", "b": "mistake"}}')
-
-    def undo_each():
-        undo("deployment/web")
-        undo("configmap/applied")
-
-    for mistake, remedy in (
-        (edit, undo_each),
-        (lambda: delete("deployment/web", "configmap/applied", "--cascade=foreground"), undo_each),
-        (edit, lambda: undo("--to-revision", str(before))),
-        (lambda: delete("namespace", "app"), lambda: undo("namespace", "app")),
-    ):
-        apply("ConfigMap", "applied", data={"a": "1", "b": "2"})
-        before = json.loads(cluster.kubectl("get", "--raw", "/skiff/v1/store").stdout)["revision"]
-        mistake()
-        remedy()
-        helm("upgrade", "web", CHART, "--set", "tag=2")
-        assert image() == "web:2"
-        helm("rollback", "web")
-        assert image() == "web:1"
-        apply("ConfigMap", "applied", data={"a": "changed"})
-        assert get("configmap/applied")["data"] == {"a": "changed"}, "a field that is no longer applied was kept"
+def edit(api):
+    spec = {"template": {"spec": {"containers": [{"name": "web", "image": "mistake"}]}}}
+    api.patch("deployment", "web", {"spec": spec}, type="strategic", fieldManager="editor")
+    api.patch("configmap", "applied", {"data": {"a": "mistake", "b": "mistake"}}, fieldManager="editor")
 
 
-def dependents_come_back_with_their_owner():
-    apply("ConfigMap", "top")
-    apply("ConfigMap", "middle", "configmap/top")
-    apply("Secret", "leaf", "configmap/middle", data={"word": "YQ=="})
-    for cascade in "background", "foreground", "orphan":
-        delete("configmap/top", "--cascade=" + cascade)
-        wait_for("the garbage collector", lambda: cascade == "orphan" or not get("secret/leaf"))
-        output = undo("configmap/top")
-        assert is_owner("configmap/top", "configmap/middle") and is_owner("configmap/middle", "secret/leaf"), f"{cascade}: {output}"
-    apply("Secret", "leaf", data={"word": "YQ=="})
-    assert "ownerReferences" not in get("secret/leaf")["metadata"], "the applied owner reference has lost its manager"
+def delete_objects(api):
+    api.delete("deployment", "web", propagationPolicy="Foreground")
+    api.delete("configmap", "applied", propagationPolicy="Foreground")
 
 
-def a_garbage_collected_object_is_restored():
-    apply("Secret", "collected", "configmap/top", data={"word": "YQ=="})
-    delete("configmap/top")
-    wait_for("the garbage collector", lambda: not get("secret/collected") and not get("configmap/middle"))
-    output = undo("secret/collected")
-    assert "secret/collected recreated" in output and "no longer owned by configmap/top, which does not exist" in output, output
-    output = undo("configmap/top")
-    assert is_owner("configmap/top", "secret/collected"), output
+def delete_namespace(api):
+    api.delete("namespace", api.namespace)
 
 
-def every_object_is_restored_or_named():
-    def objects():
-        kinds = set(kubectl("api-resources", "--namespaced", "--verbs=list,create", "-o", "name").stdout.split())
-        kinds -= {"events", "events.events.k8s.io", "leases.coordination.k8s.io"}  # they have no history
-        return set(kubectl("get", ",".join(kinds), "-o", "name").stdout.split())
-
-    apply("Service", "external", spec={"ports": [{"port": 80}]})
-    apply("Endpoints", "external", subsets=[{"addresses": [{"ip": "192.0.2.1"}], "ports": [{"port": 80}]}])
-    apply("ServiceAccount", "robot")
-    apply(
-        "Secret",
-        "token",
-        type="kubernetes.io/service-account-token",
-        metadata={"annotations": {"kubernetes.io/service-account.name": "robot"}},
-    )
-    apply("ClusterRole", "of-app", "namespace/app", apiVersion="rbac.authorization.k8s.io/v1")
-    token = wait_for("the token", lambda: get("secret/token")["data"]["token"])
-    wait_for("the pod", lambda: any(name.startswith("pod/") for name in objects()))
-    before = objects()
-    delete("namespace", "app")
-    wait_for("the garbage collector", lambda: not get("clusterrole/of-app"))
-    output = undo("namespace", "app")
-    wait_for("a new token", lambda: get("secret/token")["data"]["token"] != token)
-    unnamed = [name for name in before - objects() if name.split("/")[1] not in output]
-    assert not unnamed and "left to their controllers: " in output, f"{unnamed}: {output}"
-    assert get("endpoints/external")["subsets"] and is_owner("namespace/app", "clusterrole/of-app"), output
-
-
-raise SystemExit(
-    harness.run_steps(
-        "undo_metadata",
-        [
-            helm_and_apply_work_after_each_kind_of_undo,
-            dependents_come_back_with_their_owner,
-            a_garbage_collected_object_is_restored,
-            every_object_is_restored_or_named,
-        ],
-        cluster,
-    )
+@pytest.mark.parametrize(
+    "mistake, remedies",
+    [
+        (edit, "deployment/web, configmap/applied"),
+        pytest.param(delete_objects, "deployment/web, configmap/applied", marks=pytest.mark.full),
+        pytest.param(edit, "--to-revision {before}", marks=pytest.mark.full),
+        pytest.param(delete_namespace, "namespace {namespace}", marks=pytest.mark.full),
+    ],
 )
+def test_helm_and_apply_work_after_an_undo(api, undo, helm, mistake, remedies):
+    apply(api, "ConfigMap", "applied", data={"a": "1", "b": "2"})
+    remedies = remedies.format(before=store_revision(api), namespace=api.namespace)
+    mistake(api)
+    for remedy in remedies.split(","):
+        undo(*remedy.split())
+    for command, image in ("upgrade web . --set tag=2", "web:2"), ("rollback web", "web:1"):
+        helm(command)
+        assert api.get("deployment", "web")["spec"]["template"]["spec"]["containers"][0]["image"] == image
+    assert apply(api, "ConfigMap", "applied", data={"a": "changed"})["data"] == {"a": "changed"}
+
+
+def test_dependents_come_back_with_their_owner(api, undo):
+    apply(api, *TOP)
+    apply(api, *MIDDLE, TOP)
+    apply(api, *LEAF, MIDDLE, data=WORD)
+    for policy in "Background", "Foreground", "Orphan":
+        api.delete(*TOP, propagationPolicy=policy)
+        if policy != "Orphan":
+            api.wait_gone(*LEAF)
+        output = undo("configmap/top")
+        assert is_owner(api, TOP, MIDDLE) and is_owner(api, MIDDLE, LEAF), f"{policy}: {output}"
+    assert "ownerReferences" not in apply(api, *LEAF, data=WORD)["metadata"], "the reference has lost its manager"
+
+
+def test_garbage_collected_object_is_restored(api, undo):
+    apply(api, *TOP)
+    apply(api, *MIDDLE, TOP)
+    apply(api, *LEAF, TOP, data=WORD)
+    api.delete(*TOP)
+    api.wait_gone(*LEAF)
+    api.wait_gone(*MIDDLE)
+    output = undo("secret/leaf")
+    assert "secret/leaf recreated" in output and "no longer owned by configmap/top, which does not exist" in output
+    undo("configmap/top")
+    assert is_owner(api, TOP, LEAF)
+
+
+def test_every_object_is_restored_or_named(server, api, undo, helm):
+    kinds = set(server.kubectl("api-resources", "--namespaced", "--verbs=list,create", "-o", "name").stdout.split())
+    kinds -= {"events", "events.events.k8s.io", "leases.coordination.k8s.io"}  # they have no history
+    namespace, role = ("Namespace", api.namespace), ("ClusterRole", "of-app")
+    apply(api, "Service", "external", spec={"ports": [{"port": 80}]})
+    apply(api, "Endpoints", "external", subsets=[{"addresses": [{"ip": "192.0.2.1"}], "ports": [{"port": 80}]}])
+    apply(api, "ServiceAccount", "robot")
+    of_robot = {"annotations": {"kubernetes.io/service-account.name": "robot"}}
+    apply(api, "Secret", "token", type="kubernetes.io/service-account-token", metadata=of_robot)
+    apply(api, *role, namespace, api_version=RBAC + "/v1")
+    token = api.wait("secret", "token", lambda secret: secret["data"]["token"])["data"]["token"]
+    api.wait_list("pod")
+    api.wait_list("endpointslice", lambda slices: len(slices) == 2)
+    before = [(kind, name) for kind in kinds for name in api.names(kind)]
+    api.delete(*namespace)
+    api.wait_gone(*role)
+    output = undo("namespace", api.namespace)
+    assert "left to their controllers: " in output
+    api.wait("secret", "token", lambda secret: secret["data"]["token"] != token)
+    for kind, name in before:
+        if name not in output:
+            api.wait(kind, name)
+    assert api.get("endpoints", "external")["subsets"] and is_owner(api, namespace, role)

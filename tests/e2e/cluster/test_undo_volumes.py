@@ -1,289 +1,222 @@
 """`skiff undo` restores deleted namespaces and PVCs with their data, or says beforehand that it cannot."""
-import json
+import pytest
 
-import harness
-from harness import Cluster, busybox_pod, check, wait_for
+from api import ApiError, condition
+from clusters import store_revision
+from common import SKIFF, on_terminal, wait_for
+from manifests import binding, busybox_pod, claim_and_pod, manifest, service
+from nodes import Server
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = Cluster()
-cluster.flags = cluster.flags_to_retain_volumes()
-RELEASED = cluster.data / "storage" / ".released"
-CLAIM_SPEC = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-MOUNT = {"volumeMounts": [{"name": "data", "mountPath": "/data"}]}
-
-
-def skiff(*args, ok=True):
-    return cluster.skiff_command(*args, "--data-dir", str(cluster.data), ok=ok)
-
-
-def claim(name, namespace, **metadata):
-    return {
-        "apiVersion": "v1",
-        "kind": "PersistentVolumeClaim",
-        "spec": CLAIM_SPEC,
-        "metadata": {"name": name, "namespace": namespace, **metadata},
-    }
-
-
-def user_of(name, namespace):
-    return busybox_pod(
-        name,
-        container=MOUNT,
-        namespace=namespace,
-        volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": name}}],
-    )
-
-
-def shell(namespace, pod, script):
-    wait_for(
-        f"pod {pod}",
-        lambda: cluster.kubectl("-n", namespace, "exec", pod, "--", "true", ok=False).returncode == 0,
-        60,
-        0.3,
-    )
-    return cluster.kubectl("-n", namespace, "exec", pod, "--", "sh", "-c", script).stdout.strip()
-
-
-def volume_of(name):
-    return cluster.json("-n", "app", "get", "pvc", name)["spec"]["volumeName"]
-
-
-def an_application_has_data():
-    cluster.start()
-    cluster.import_busybox()
-    cluster.apply(
-        {
-            "apiVersion": "apiextensions.k8s.io/v1",
-            "kind": "CustomResourceDefinition",
-            "metadata": {"name": "widgets.test.example"},
-            "spec": {
-                "group": "test.example",
-                "scope": "Namespaced",
-                "names": {"plural": "widgets", "kind": "Widget"},
-                "versions": [
-                    {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
-                ],
-            },
-        }
-    )
-    cluster.kubectl("wait", "--for=condition=Established", "crd/widgets.test.example")
-    cluster.kubectl("create", "namespace", "app")
-    wait_for(
-        "the ServiceAccount", lambda: cluster.kubectl("-n", "app", "get", "sa", "default", ok=False).returncode == 0
-    )
-    cluster.apply(
-        claim("files", "app"),
-        user_of("files", "app"),
-        claim("kept", "app"),
-        user_of("kept", "app"),
-        {"apiVersion": "test.example/v1", "kind": "Widget", "metadata": {"name": "w", "namespace": "app"}},
-        {
-            "apiVersion": "apps/v1",
-            "kind": "StatefulSet",
-            "metadata": {"name": "db", "namespace": "app"},
-            "spec": {
-                "selector": {"matchLabels": {"app": "db"}},
-                "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": CLAIM_SPEC}],
-                "template": {"metadata": {"labels": {"app": "db"}}, "spec": busybox_pod("db", container=MOUNT)["spec"]},
-            },
-        },
-    )
-    for pod in ("files", "kept", "db-0"):
-        shell("app", pod, f"echo {pod} > /data/row")
-    cluster.kubectl(
-        "patch", "pv", volume_of("kept"), "-p", json.dumps({"spec": {"persistentVolumeReclaimPolicy": "Retain"}})
-    )
+CRD = "crd", "widgets.test.example"
+WIDGET = """
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: widgets.test.example}
+spec:
+  group: test.example
+  scope: Namespaced
+  names: {plural: widgets, kind: Widget}
+  versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
+---
+{apiVersion: test.example/v1, kind: Widget, metadata: {name: w}}
+"""
+DATABASE = """
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db}
+spec:
+  selector: {matchLabels: {app: db}}
+  volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}]
+  template:
+    metadata: {labels: {app: db}}
+    spec:
+      terminationGracePeriodSeconds: 0
+      containers: [{name: box, image: "local/busybox:1", command: [sleep, "1000"], volumeMounts: [{name: data, mountPath: /v}]}]
+"""
+POLICY = """
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: no-old}
+spec:
+  matchConstraints:
+    resourceRules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [configmaps]}]
+    namespaceSelector: {matchLabels: {tier: strict}}
+  validations: [{expression: "object.metadata.name != 'old' || namespaceObject.metadata.name != 'team'", reason: Forbidden}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: no-old}
+spec: {policyName: no-old, validationActions: [Deny]}
+"""
+PODS = "files", "kept", "db-0"
 
 
-def a_namespace_comes_back_with_its_data():
+@pytest.fixture(scope="module")
+def server():
+    server = Server(name="node")
+    # Without a disk of the sandbox's own, others may fill it, and the node would give up deleted volumes.
+    server.flags += server.kubelet_config(imageGCHighThresholdPercent=100)
+    return server.start_node()
+
+
+@pytest.fixture
+def app(api):
+    """The name of the test's namespace, with three pods that have written to their volumes, and a custom resource."""
+    api.apply(WIDGET)
+    api.create(*claim_and_pod("files"), *claim_and_pod("kept"), DATABASE)
+    for pod in PODS:
+        shell(api, pod, f"echo {pod} > /v/row")
+    api.patch("pv", volume_of(api, "kept"), {"spec": {"persistentVolumeReclaimPolicy": "Retain"}})
+    return api.namespace
+
+
+def shell(api, pod, script):
+    api.wait_ready(pod)
+    return api.sh(pod, script).strip()
+
+
+def volume_of(api, claim):
+    return api.get("pvc", claim)["spec"]["volumeName"]
+
+
+def test_namespace_comes_back_with_its_data(server, api, app):
     for _ in range(2):  # the second time, the volumes are restored ones
-        cluster.kubectl("delete", "namespace", "app", "--timeout=60s")
-        history = skiff("history", "-n", "app").stdout
-        assert "requested the deletion of namespace/app" in history and "system:serviceaccount" not in history, history
-        assert skiff("undo", "namespace", "app", "--dry-run").stdout.count("with its data") == 3, "the dry run does not mention the data"
-        assert cluster.kubectl("get", "namespace", "app", ok=False).returncode != 0, "the dry run created the namespace"
-        skiff("undo", "namespace", "app")
-        for pod in ("files", "kept", "db-0"):
-            assert shell("app", pod, "cat /data/row") == pod, f"{pod} has lost its data"
-        cluster.kubectl("-n", "app", "get", "widget", "w")
+        api.delete("namespace", app)
+        history = server.skiff("history", "-n", app).stdout
+        assert f"requested the deletion of namespace/{app}" in history and "system:serviceaccount" not in history
+        assert server.skiff("undo", "namespace", app, "--dry-run").stdout.count("with its data") == 3
+        assert not api.find("namespace", app)
+        server.skiff("undo", "namespace", app)
+        for pod in PODS:
+            assert shell(api, pod, "cat /v/row") == pod
+        api.get("widget", "w")
 
 
-def revision():
-    return str(json.loads(cluster.kubectl("get", "--raw", "/skiff/v1/store").stdout)["revision"])
+def test_recreated_namespace_is_not_taken_for_the_old_one(server, api, app):
+    web = service("web", "web", [{"port": 80, "nodePort": 30080}], type="NodePort")
+    template = busybox_pod("once", "true", restartPolicy="Never")["spec"]
+    api.create(web, manifest("Job", "once", "batch/v1", spec={"template": {"spec": template}}))
+    api.wait_condition("job", "once", "Complete")
+    before = store_revision(api)
+    api.delete("namespace", app)
+    server.api.create(web)  # takes the node port
+    api.create_namespace(app).create(claim_and_pod("files")[0])
+    for args in [], ["pvc/files"]:
+        refused = server.skiff("undo", "-n", app, *args, "--to-revision", before, ok=False)
+        assert "persistentvolumeclaim/files cannot be restored" in refused.stderr
+    advised = server.skiff("undo", "namespace", app, ok=False).stderr.split()[-2:]
+    api.delete("namespace", app)
+    output = server.skiff("undo", "namespace", app, *advised).stdout
+    assert "job.batch/once is not recreated" in output and "service/web recreated" in output
+    assert shell(api, "files", "cat /v/row") == "files"
 
 
-def a_recreated_namespace_is_not_taken_for_the_old_one():
-    cluster.kubectl("-n", "app", "create", "job", "once", "--image=local/busybox:1", "--", "true")
-    cluster.kubectl("-n", "app", "wait", "--for=condition=Complete", "job/once")
-    cluster.kubectl("-n", "app", "create", "service", "nodeport", "web", "--tcp=80", "--node-port=30080")
-    before = revision()
-    cluster.kubectl("delete", "namespace", "app", "--timeout=60s")
-    cluster.kubectl("create", "service", "nodeport", "rival", "--tcp=80", "--node-port=30080")
-    cluster.kubectl("create", "namespace", "app")
-    cluster.apply(claim("files", "app"))
-    for args in (["-n", "app"], ["-n", "app", "pvc/files"]):
-        refused = skiff("undo", *args, "--to-revision", before, ok=False)
-        assert "persistentvolumeclaim/files cannot be restored" in refused.stderr, refused.stdout + refused.stderr
-    advised = skiff("undo", "namespace", "app", ok=False).stderr.split()[-2:]
-    cluster.kubectl("delete", "namespace", "app", "--timeout=60s")
-    output = skiff("undo", "namespace", "app", *advised).stdout
-    assert "job.batch/once is not recreated" in output and "service/web recreated" in output, output
-    assert shell("app", "files", "cat /data/row") == "files", "the claim has lost its data"
+def test_deleting_a_claim_is_confirmed(server, api):
+    undo = [SKIFF, "undo", "-n", api.namespace, "--to-revision", str(store_revision(api)), "--data-dir", server.data]
+    api.create(claim_and_pod("newer")[0])
+    code, output = on_terminal(undo, "\n")
+    assert code == 1 and "persistentvolumeclaim/newer" in output and "[y/N]" in output
+    assert "deletionTimestamp" not in api.get("pvc", "newer")["metadata"]
+    code, output = on_terminal(undo, "y\n")
+    assert code == 0 and "persistentvolumeclaim/newer deleted" in output
 
 
-def deleting_a_claim_is_confirmed():
-    cluster.kubectl("create", "namespace", "asking")
-    before = revision()
-    cluster.apply(claim("newer", "asking"))
-    undo = [cluster.skiff, "undo", "-n", "asking", "--to-revision", before, "--data-dir", cluster.data]
-    code, output = harness.on_terminal(undo, "\n")
-    assert code == 1 and "persistentvolumeclaim/newer" in output and "[y/N]" in output, output
-    assert "deletionTimestamp" not in cluster.json("-n", "asking", "get", "pvc", "newer")["metadata"], "it was deleted"
-    code, output = harness.on_terminal(undo, "y\n")
-    assert code == 0 and "persistentvolumeclaim/newer deleted" in output, output
+@pytest.mark.isolated
+def test_incomplete_undo_is_refused(server, api, app):
+    api.create(manifest("ConfigMap", "sealed", data={"a": "1"}), service("web", "web", [{"port": 80}], type="NodePort"))
+    undo = "undo", "-n", app, "--to-revision", store_revision(api)
+    api.patch("configmap", "sealed", {"data": {"a": "2"}, "immutable": True})
+    api.patch("widget", "w", {"metadata": {"labels": {"a": "b"}}})
+    assert "widget.test.example/w" in server.skiff("history", "-n", app).stdout
+    server.skiff("undo", "widget", "w", "-n", app)
+    assert "skiff-undo" in server.skiff("history", "widget", "w", "-n", app).stdout
+    api.delete(*CRD)
+    api.delete("service", "web")
+    refused = server.skiff(*undo, ok=False).stderr
+    assert "configmap/sealed" in refused and "skiff undo crd widgets.test.example" in refused
+    assert not api.find("service", "web")
+    server.skiff("undo", *CRD)
+    api.wait_condition(*CRD, "Established")
+    server.skiff(*undo, "--partial", ok=False)
+    assert api.find("service", "web") and api.find("widget", "w")
+    assert shell(api, "files", "cat /v/row") == "files"
 
 
-def an_incomplete_undo_is_refused():
-    cluster.kubectl("-n", "app", "create", "configmap", "sealed", "--from-literal=a=1")
-    before = revision()
-    cluster.kubectl("-n", "app", "patch", "configmap", "sealed", "-p", '{"data": {"a": "2"}, "immutable": true}')
-    cluster.kubectl("-n", "app", "label", "widget", "w", "a=b")
-    assert "widget.test.example/w" in skiff("history", "-n", "app").stdout, "the history lacks custom resources"
-    skiff("undo", "widget", "w", "-n", "app")
-    assert "skiff-undo" in skiff("history", "widget", "w", "-n", "app").stdout, "a custom resource has no history"
-    cluster.kubectl("delete", "crd", "widgets.test.example")
-    cluster.kubectl("-n", "app", "delete", "service", "web")
-    refused = skiff("undo", "-n", "app", "--to-revision", before, ok=False).stderr
-    assert "configmap/sealed" in refused and "skiff undo crd widgets.test.example" in refused, refused
-    assert cluster.kubectl("-n", "app", "get", "service", "web", ok=False).returncode != 0, "the refused undo changed something"
-    skiff("undo", "crd", "widgets.test.example")
-    cluster.kubectl("wait", "--for=condition=Established", "crd/widgets.test.example")
-    skiff("undo", "-n", "app", "--to-revision", before, "--partial", ok=False)
-    cluster.kubectl("-n", "app", "get", "service/web", "widget/w")
+def test_admission_runs_before_any_change(server):
+    api = server.api.create_namespace("team", labels={"tier": "strict"})
+    rules = [{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}]
+    allowed = [
+        manifest("ServiceAccount", "worker"),
+        manifest("ConfigMap", "fine"),
+        manifest("Secret", "token"),
+        manifest("ResourceQuota", "lowered", spec={"hard": {"secrets": "0"}}),
+        manifest("Role", "reader", "rbac.authorization.k8s.io/v1", rules=rules),
+        binding("reader", "reader", "jane", "RoleBinding", "Role"),
+    ]
+    old = manifest("ConfigMap", "old")
+    api.create(*allowed, old, busybox_pod("bare", serviceAccountName="worker"), POLICY)
+    api.patch("namespace", "team", {"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}})
+    wait_for("the policy", lambda: api.request("POST", api.path("configmap"), old).status == 403)
+    api.wait_ready("bare")
+    before = store_revision(api)
+    api.delete("configmap", "old", "fine")
+    refused = server.skiff("undo", "-n", "team", "--to-revision", before, ok=False).stderr
+    assert "configmap/old" in refused and "Nothing was changed" in refused
+    api.delete("namespace", "team")
+    server.restart()  # the earlier revisions are now only on disk
+    undo = "undo", "namespace", "team", "--to-revision", before
+    for flags in [], ["--dry-run"]:
+        done = server.skiff(*undo, *flags, ok=False)
+        named = [line.removeprefix("error: ").split(":")[0] for line in done.stderr.splitlines() if "forbidden" in line]
+        assert done.returncode == 1 and sorted(named) == ["configmap/old", "pod/bare"] and "PodSecurity" in done.stderr
+        assert not api.find("namespace", "team")
+    with pytest.raises(ApiError, match='namespaces "team" not found'):
+        api.create(manifest("ConfigMap", "x"), fieldManager=f"skiff-undo@{before}")
+    assert "2 failed" in server.skiff(*undo, "--partial", ok=False).stdout
+    for one in allowed:
+        api.get(one["kind"], one["metadata"]["name"])
 
 
-def admission_runs_before_any_change():
-    def policy(name, resource, expression, reason):
-        meta = {"apiVersion": "admissionregistration.k8s.io/v1", "metadata": {"name": name}}
-        rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": [resource]}
-        cluster.apply(
-            {
-                **meta,
-                "kind": "ValidatingAdmissionPolicy",
-                "spec": {
-                    "matchConstraints": {
-                        "resourceRules": [rule],
-                        "namespaceSelector": {"matchLabels": {"tier": "strict"}},
-                    },
-                    "validations": [{"expression": expression, "reason": reason}],
-                },
-            },
-            {
-                **meta,
-                "kind": "ValidatingAdmissionPolicyBinding",
-                "spec": {"policyName": name, "validationActions": ["Deny"]},
-            },
-        )
-
-    for line in (
-        "create namespace team",
-        "label namespace team tier=strict",
-        "-n team create serviceaccount worker",
-        "-n team create configmap old",
-        "-n team create configmap fine",
-        "-n team create secret generic token",
-        "-n team create quota lowered --hard=secrets=0",
-        "-n team create role reader --verb=get --resource=pods",
-        "-n team create rolebinding reader --role=reader --user=jane",
-    ):
-        cluster.kubectl(*line.split())
-    cluster.apply(busybox_pod("bare", namespace="team", serviceAccountName="worker"))
-    cluster.kubectl("label", "namespace", "team", "pod-security.kubernetes.io/enforce=restricted")
-    policy(
-        "no-old", "configmaps", "object.metadata.name != 'old' || namespaceObject.metadata.name != 'team'", "Forbidden"
-    )
-    before = revision()
-    cluster.kubectl("-n", "team", "delete", "configmap", "old", "fine")
-    refused = skiff("undo", "-n", "team", "--to-revision", before, ok=False).stderr
-    assert "configmap/old" in refused and "Nothing was changed" in refused, refused
-    cluster.kubectl("delete", "namespace", "team", "--timeout=60s")
-    cluster.stop()  # the earlier revisions are now only on disk
-    cluster.start()
-    for flags in ([], ["--dry-run"]):
-        done = skiff("undo", "namespace", "team", "--to-revision", before, *flags, ok=False)
-        named = sorted(
-            line.removeprefix("error: ").split(":")[0] for line in done.stderr.splitlines() if "forbidden" in line
-        )
-        assert done.returncode == 1 and named == ["configmap/old", "pod/bare"] and "PodSecurity" in done.stderr, done.stderr
-        assert cluster.kubectl("get", "namespace", "team", ok=False).returncode != 0, "the refused undo changed something"
-    real = cluster.kubectl("-n", "team", "create", "configmap", "x", f"--field-manager=skiff-undo@{before}", ok=False)
-    assert 'namespaces "team" not found' in real.stderr, "an object was created without its namespace"
-    assert "2 failed" in skiff("undo", "namespace", "team", "--to-revision", before, "--partial", ok=False).stdout, "others failed too"
-    cluster.kubectl("-n", "team", "get", "configmap/fine", "secret/token", "quota/lowered", "rolebinding/reader")
+def test_another_namespace_cannot_take_the_data(server, api, app):
+    volume, other = volume_of(api, "files"), server.api
+    api.delete("pod", "files")
+    api.delete("pvc", "files")
+    wait_for("the retained data", (server.data / f"storage/.released/{app}_{volume}").exists)
+    other.create(*claim_and_pod("thief", metadata={"annotations": {"skiff.io/restore-from-volume": volume}}))
+    other.wait_event("thief", text="does not retain its data")
+    other.delete("pod", "thief")
+    other.delete("pvc", "thief")
+    server.skiff("undo", "pvc", "files", "-n", app)
+    api.create(claim_and_pod("files")[1])
+    assert shell(api, "files", "cat /v/row") == "files"
 
 
-def another_namespace_cannot_take_the_data():
-    volume = volume_of("files")
-    cluster.kubectl("-n", "app", "delete", "pod/files", "pvc/files")
-    wait_for("the retained data", (RELEASED / f"app_{volume}").exists)
-    cluster.apply(
-        claim("thief", "default", annotations={"skiff.io/restore-from-volume": volume}), user_of("thief", "default")
-    )
-    wait_for("a refusal", lambda: "does not retain its data" in cluster.kubectl("get", "events").stdout)
-    cluster.kubectl("delete", "pod/thief", "pvc/thief")
-    skiff("undo", "pvc", "files", "-n", "app")
-    cluster.apply(user_of("files", "app"))
-    assert shell("app", "files", "cat /data/row") == "files", "the claim has lost its data"
+@pytest.mark.isolated
+def test_lost_data_is_reported_before_anything_is_done(server, api, app):
+    server.restart("--deleted-volume-retention", "0")
+    api.delete("namespace", app)
+    api.wait_list("pv", lambda volumes: len(volumes) == 1)
+    refused = server.skiff("undo", "namespace", app, ok=False)
+    assert refused.returncode == 1 and "persistentvolumeclaim/data-db-0 cannot be restored" in refused.stderr
+    assert not api.find("namespace", app)
+    assert "cannot be restored" in server.skiff("undo", "namespace", app, "--dry-run").stdout
+    server.skiff("undo", "namespace", app, "--allow-empty-volumes")
+    assert shell(api, "db-0", "ls /v; echo new > /v/row") == ""
 
 
-def lost_data_is_reported_before_anything_is_done():
-    cluster.stop()
-    cluster.flags = ["--deleted-volume-retention", "0"]
-    cluster.start()
-    cluster.kubectl("delete", "namespace", "app", "--timeout=60s")
-    refused = skiff("undo", "namespace", "app", ok=False)
-    assert refused.returncode == 1 and "persistentvolumeclaim/data-db-0 cannot be restored" in refused.stderr, refused.stderr
-    assert cluster.kubectl("get", "namespace", "app", ok=False).returncode != 0, "the refused undo changed something"
-    assert "cannot be restored" in skiff("undo", "namespace", "app", "--dry-run").stdout, "the dry run does not warn"
-    skiff("undo", "namespace", "app", "--allow-empty-volumes")
-    assert shell("app", "db-0", "ls /data; echo new > /data/row") == "", "the volume is not empty"
-
-
-def disk_pressure_removes_retained_data():
-    cluster.stop()
-    cluster.flags = cluster.flags_to_retain_volumes()
-    cluster.start()
-    cluster.apply(claim("live", "default"), user_of("live", "default"))
-    shell("default", "live", "true")
-    referenced = RELEASED / f"default_{cluster.json('get', 'pvc', 'live')['spec']['volumeName']}"
+@pytest.mark.full
+@pytest.mark.isolated
+def test_disk_pressure_removes_retained_data_that_no_volume_names(server, api, app):
+    released = server.data / "storage/.released"
+    server.api.create(*claim_and_pod("live"))
+    shell(server.api, "live", "true")
+    api.delete("namespace", app)
+    api.wait_list("pv", lambda volumes: len(volumes) == 2)
+    assert list(released.glob(f"{app}_*/row"))
+    referenced = released / f"default_{volume_of(server.api, 'live')}"
     referenced.mkdir()
-    cluster.kubectl("delete", "namespace", "app", "--timeout=60s")
-    wait_for("retained data", lambda: list(RELEASED.glob("app_*/row")))
-    cluster.stop()
-    config = cluster.data / "kubelet.yaml"
-    config.write_text("kind: KubeletConfiguration\nevictionHard: {nodefs.available: 99.9%}\n")
-    cluster.flags = ["--kubelet-config", str(config)]
-    cluster.start()
-    wait_for("its removal", lambda: not list(RELEASED.glob("app_*")))
-    wait_for("the pressure", lambda: "KubeletHasDiskPressure" in cluster.kubectl("get", "nodes", "-o", "json").stdout)
-    assert list(RELEASED.iterdir()) == [referenced], "only data that a PersistentVolume names must be left"
-
-
-raise SystemExit(
-    harness.run_steps(
-        "undo_volumes",
-        [
-            an_application_has_data,
-            a_namespace_comes_back_with_its_data,
-            a_recreated_namespace_is_not_taken_for_the_old_one,
-            deleting_a_claim_is_confirmed,
-            an_incomplete_undo_is_refused,
-            admission_runs_before_any_change,
-            another_namespace_cannot_take_the_data,
-            lost_data_is_reported_before_anything_is_done,
-            disk_pressure_removes_retained_data,
-        ],
-        cluster,
-    )
-)
+    server.flags = server.kubelet_config(imageGCHighThresholdPercent=100, evictionHard={"nodefs.available": "99.9%"})
+    server.restart()
+    wait_for("its removal", lambda: not list(released.glob(f"{app}_*")))
+    api.wait("node", "node", lambda node: condition(node, "DiskPressure")["reason"] == "KubeletHasDiskPressure")
+    assert list(released.iterdir()) == [referenced]

@@ -1,46 +1,68 @@
 """What a server does for upstream's kube-controller-manager and kubelet. Here only a Node object stands for the kubelet;
 tests/upstream/components.py runs the real programs."""
-import json
 import socket
 import struct
-import sys
 
-import harness
-from harness import check, wait_for
-from multinode import TestCluster, run
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
+from clusters import BRIDGE, BRIDGE_IP, Cluster, named
+from common import run, wait_for
+from manifests import manifest
 
-testbed = TestCluster(agents="b")
-a, b = testbed.servers["a"], testbed.servers["b"]
-OTHER_NODE, OUTSIDER = "10.77.0.253", "10.77.0.254"
+OTHER_NODE = "10.77.0.253"
 QUERY = struct.pack(">6H", 1, 0x100, 1, 0, 0, 0) + b"\x0akubernetes\x07default\x03svc\x07cluster\x05local\0\0\1\0\1"
 
 
-def get(*args):
-    return json.loads(a.kubectl("get", *args, "-o", "json").stdout)
+@pytest.fixture(scope="module")
+def cluster():
+    a, b = cluster = Cluster("--disable", "controllers", servers="a", agents="b").start()
+    run("ip", "address", "add", OTHER_NODE + "/24", "dev", BRIDGE)
+    a.kubectl("create", "ingress", "web", "--rule=/*=web:80")
+    wait_for_ingress(a, {a.ip, b.ip})
+    return cluster
 
 
-def create(kind, name, version="v1", metadata={}, **fields):
-    document = {"apiVersion": version, "kind": kind, "metadata": {"name": name, **metadata}, **fields}
-    return a.kubectl("create", "-f", "-", stdin=json.dumps(document))
+@pytest.fixture
+def server(cluster):
+    return cluster["a"]
 
 
-def dns_endpoints():
-    """Those that kube-proxy would use."""
-    slices = get("endpointslices", "-n", "kube-system", "-l", "kubernetes.io/service-name=kube-dns")["items"]
-    return [
-        (e["addresses"][0], s["ports"][0]["port"]) for s in slices for e in s["endpoints"] if e["conditions"]["ready"]
-    ]
+@pytest.fixture
+def other_node(server):
+    """When it has left, the server must no longer answer it."""
+    status = {
+        "nodeInfo": {"kubeletVersion": "v1.36.0"},
+        "addresses": [{"type": "InternalIP", "address": OTHER_NODE}],
+        "conditions": [{"type": "Ready", "status": "True"}],
+    }
+    server.api.create(manifest("Node", "other", status=status))
+    wait_for_dns_endpoint(server, server.ip, 753)
+    yield
+    server.api.delete("node", "other")
+    wait_for_dns_endpoint(server, "10.43.0.10", 53)
+    wait_for("no answer", lambda: not resolves(server, OTHER_NODE, socket.SOCK_STREAM))
 
 
-def resolves(source, kind, seconds=2):
+def wait_for_ingress(server, ips):
+    server.api.wait("ingress", "web", lambda web: {e["ip"] for e in web["status"]["loadBalancer"]["ingress"]} == ips)
+
+
+def wait_for_dns_endpoint(server, *wanted):
+    """Until it is the only one that kube-proxy would use."""
+
+    def matches(slices):
+        ready = [(s, e) for s in slices for e in s["endpoints"] or [] if e["conditions"]["ready"]]
+        return [(e["addresses"][0], s["ports"][0]["port"]) for s, e in ready] == [wanted]
+
+    server.api.wait_list("endpointslice", matches, "kube-system", labelSelector="kubernetes.io/service-name=kube-dns")
+
+
+def resolves(server, source, kind):
     with socket.socket(socket.AF_INET, kind) as client:
-        client.settimeout(seconds)
+        client.settimeout(2)
         client.bind((source, 0))
         try:
-            client.connect((a.ip, 753))
+            client.connect((server.ip, 753))
             client.send(QUERY if kind == socket.SOCK_DGRAM else struct.pack(">H", len(QUERY)) + QUERY)
             return socket.inet_aton("10.43.0.1") in client.recv(512)
         except OSError:
@@ -48,92 +70,55 @@ def resolves(source, kind, seconds=2):
 
 
 def listens(node):
-    return f"{node.ip}:753" in run("ip", "netns", "exec", node.space, "ss", "-ltun").stdout
+    return f"{node.ip}:753" in node.network.sh("ss -ltun")
 
 
-def ingress_addresses():
-    return {entry["ip"] for entry in get("ingress/web")["status"]["loadBalancer"]["ingress"]}
+def policy_warning(server, name):
+    response = server.api.request("POST", server.api.path("networkpolicy"), named(name, spec={"podSelector": {}}))
+    assert response.status == 201
+    return "".join(response.warnings)
 
 
-def policy_warning(name):
-    return create("NetworkPolicy", name, "networking.k8s.io/v1", spec={"podSelector": {}}).stderr
+def test_pod_cidrs_and_credentials_are_issued_without_the_controllers(server):
+    assert server.api.get("node", "b")["spec"]["podCIDR"]
+    assert "client-certificate-data" in server.skiff("user", "add", "ali", "--role", "view").stdout
+    of_robot = {"annotations": {"kubernetes.io/service-account.name": "robot"}}
+    server.api.create(manifest("ServiceAccount", "robot"))
+    server.api.create(manifest("Secret", "token", metadata=of_robot, type="kubernetes.io/service-account-token"))
+    server.api.wait("secret", "token", lambda secret: secret["data"]["token"])
 
 
-def an_agent_joins_without_the_controllers():
-    a.start("--disable", "controllers")
-    b.begin("--server", f"https://{a.ip}:6443", "--token", testbed.command("token", "create", "--agent").stdout.strip())
-    a.kubectl("create", "ingress", "web", "--rule=/*=web:80")
-    wait_for("two ready nodes", lambda: ingress_addresses() == {a.ip, b.ip}, 60)
-    assert get("node/b")["spec"].get("podCIDR"), "the agent has no pod CIDR"
+@pytest.mark.parametrize("verb, subresource", [("create", "proxy"), ("get", "stats")])
+def test_kubelets_admit_the_api_server(server, verb, subresource):
+    attributes = {"verb": verb, "resource": "nodes", "subresource": subresource}
+    review = {"spec": {"user": "kube-apiserver-kubelet-client", "resourceAttributes": attributes}}
+    assert server.api.expect(201, "POST", server.api.path("subjectaccessreview"), review)["status"]["allowed"]
 
 
-def credentials_are_issued():
-    assert "client-certificate-data" in testbed.command("user", "add", "ali", "--role", "view").stdout, "no certificate"
-    create("ServiceAccount", "robot")
-    annotations = {"kubernetes.io/service-account.name": "robot"}
-    create("Secret", "token", metadata={"annotations": annotations}, type="kubernetes.io/service-account-token")
-    wait_for("the token", lambda: get("secret/token")["data"]["token"])
+def test_skiff_nodes_alone_open_no_port(server):
+    wait_for_dns_endpoint(server, "10.43.0.10", 53)
+    assert not listens(server)
+    assert policy_warning(server, "before") == ""
 
 
-def kubelets_admit_the_api_server():
-    for verb, subresource in ("create", "proxy"), ("get", "stats"):
-        a.kubectl("auth", "can-i", verb, "nodes", "--subresource", subresource, "--as", "kube-apiserver-kubelet-client")
+@pytest.mark.usefixtures("other_node")
+class TestWithAnotherKubelet:
+    def test_only_that_node_gets_the_servers_dns(self, cluster, server):
+        for kind in socket.SOCK_DGRAM, socket.SOCK_STREAM:
+            wait_for("an answer", lambda: resolves(server, OTHER_NODE, kind))
+            assert not resolves(server, BRIDGE_IP, kind)
+        assert not listens(cluster["b"])
 
+    def test_skiff_nodes_keep_their_own_dns(self, cluster):
+        a, b = cluster
+        # Once the proxy has a later Service, it has also seen the endpoints.
+        a.api.create(manifest("Service", "later", spec={"clusterIP": "10.43.7.7", "ports": [{"port": 80}]}))
+        wait_for("the Service", lambda: "10.43.7.7" in b.network.sh("nft list ruleset"))
+        rules = b.network.sh("nft list ruleset")
+        assert f"{a.ip} . 753" not in rules and "10.43.0.10 . 53" in rules
 
-def skiff_nodes_alone_open_no_port():
-    wait_for("the endpoint", lambda: dns_endpoints() == [("10.43.0.10", 53)])
-    assert not listens(a), "DNS listens on the node's address"
-    assert policy_warning("before") == "", "a warning"
-
-
-def another_kubelet_gets_the_servers_dns():
-    run("ip", "address", "add", OTHER_NODE + "/24", "dev", "ha-bridge")
-    status = {
-        "nodeInfo": {"kubeletVersion": "v1.36.0"},
-        "addresses": [{"type": "InternalIP", "address": OTHER_NODE}],
-        "conditions": [{"type": "Ready", "status": "True"}],
-    }
-    create("Node", "other", status=status)
-    wait_for("the endpoints", lambda: dns_endpoints() == [(a.ip, 753)])
-    for kind in socket.SOCK_DGRAM, socket.SOCK_STREAM:
-        wait_for("an answer", lambda: resolves(OTHER_NODE, kind))
-        assert not resolves(OUTSIDER, kind), "a host outside the cluster got an answer"
-    assert not listens(b), "an agent listens too"
-
-
-def skiff_nodes_keep_their_own_dns():
-    # Once the proxy has a later Service, it has also seen the endpoints.
-    create("Service", "later", spec={"clusterIP": "10.43.7.7", "ports": [{"port": 80}]})
-    rules = lambda: run("ip", "netns", "exec", b.space, "nft", "list", "ruleset").stdout
-    wait_for("the Service", lambda: "10.43.7.7" in rules())
-    assert f"{a.ip} . 753" not in rules() and "10.43.0.10 . 53" in rules(), rules()
-
-
-def nothing_is_claimed_for_that_node():
-    assert "upstream's kubelet, such as other" in policy_warning("after"), "no warning"
-    a.kubectl("label", "node/b", "node.kubernetes.io/exclude-from-external-load-balancers=")
-    wait_for("the Ingress", lambda: ingress_addresses() == {a.ip})
-
-
-def the_node_leaves():
-    a.kubectl("delete", "node/other")
-    wait_for("the endpoint", lambda: dns_endpoints() == [("10.43.0.10", 53)])
-    wait_for("no answer", lambda: not resolves(OTHER_NODE, socket.SOCK_STREAM))
-
-
-sys.exit(
-    harness.run_steps(
-        "upstream nodes",
-        [
-            an_agent_joins_without_the_controllers,
-            credentials_are_issued,
-            kubelets_admit_the_api_server,
-            skiff_nodes_alone_open_no_port,
-            another_kubelet_gets_the_servers_dns,
-            skiff_nodes_keep_their_own_dns,
-            nothing_is_claimed_for_that_node,
-            the_node_leaves,
-        ],
-        testbed,
-    )
-)
+    def test_nothing_is_claimed_for_that_node(self, server):
+        assert "upstream's kubelet, such as other" in policy_warning(server, "after")
+        labels = {"node.kubernetes.io/exclude-from-external-load-balancers": ""}
+        server.api.patch("node", "b", {"metadata": {"labels": labels}})
+        wait_for_ingress(server, {server.ip})

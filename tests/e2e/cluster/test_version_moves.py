@@ -1,18 +1,13 @@
 """Two servers and an agent move from Kubernetes 1.34 up to 1.37, and down again once nothing prevents it."""
-import json
+import pytest
 
-import harness
-from harness import check, wait_for
-from multinode import TestCluster
+from clusters import NO_NODE, Cluster, create_eventually, http_status, named, status_of
+from common import wait_for
 
-harness.fetch_kubectl()
-harness.enter_namespace()
+pytestmark = pytest.mark.isolated
 
 TEMPLATES = "/api/v1/namespaces/default/podtemplates"
 RULES = "/apis/resource.k8s.io/v1/devicetaintrules"
-
-testbed = TestCluster(["--disable", "kubelet,network,proxy"], agents="c")
-a, b, agent = (testbed.servers[n] for n in "abc")
 
 
 def at(minor):
@@ -20,108 +15,95 @@ def at(minor):
 
 
 def minor_of(server):
-    return int(json.loads(server.get("/version")[1])["minor"])
+    return int(server.api.expect(200, "GET", "/version")["minor"])
 
 
-def restart(server, *flags):
+def refused(server, minor):
     server.stop()
-    server.start(*flags, seconds=60)
+    return server.refused(*at(minor))
 
 
-def refused(server, *flags):
-    server.stop()
-    return server.refused(*flags)
+def wait_for_agent(server, minor):
+    server.api.wait("node", "c", lambda node: node["status"]["nodeInfo"]["kubeletVersion"].startswith(f"v1.{minor}."))
 
 
-def write(method, path, body=None):
-    wait_for(f"{method} {path}", lambda: a.request(method, path, body)[0] in (200, 201))
-
-
-def wait_for_agent(minor):
-    def reported():
-        status, body, _ = a.get("/api/v1/nodes/c")
-        return status == 200 and json.loads(body)["status"]["nodeInfo"]["kubeletVersion"].startswith(f"v1.{minor}.")
-
-    wait_for(f"the agent at 1.{minor}", reported, 60)
-
-
-def wait_for_records(**minors):
+def wait_for_records(server, **minors):
     def recorded():
-        versions = {server["name"]: server.get("version", "") for server in testbed.status()["servers"]}
-        return all(versions.get(name, "").startswith(f"v1.{minor}.") for name, minor in minors.items())
+        versions = {one["name"]: one.get("version", "") for one in status_of(server)["servers"]}
+        return all(versions[name].startswith(f"v1.{minor}.") for name, minor in minors.items())
 
     wait_for(f"servers at {minors}", recorded)
 
 
-def start_agent(*flags):
-    agent.begin("--server", f"https://{a.ip}:6443", "--disable", "network,proxy", *flags)
+@pytest.fixture
+def cluster():
+    """Only the first server runs."""
+    cluster = Cluster(*NO_NODE, servers="ab", agents="c")
+    cluster["a"].start(*at(34))
+    return cluster
 
 
-def the_cluster_keeps_its_version():
-    a.start(*at(34))
-    restart(a)
-    assert minor_of(a) == 34, "without the flag"
-    line = refused(a, *at(36))
-    assert "one version at a time; start with --emulated-version 1.35 first" in line
+def test_cluster_keeps_its_version_and_moves_by_one(cluster):
+    a = cluster["a"]
+    assert minor_of(a.restart()) == 34
+    assert "one version at a time; start with --emulated-version 1.35 first" in refused(a, 36)
+    assert minor_of(a.start()) == 34
+    assert minor_of(a.restart(*at(35))) == 35
 
 
-def new_nodes_follow_it():
-    a.start("--cluster-init")
-    b.start("--server", f"https://{a.ip}:6443", "--token", testbed.command("token", "create").stdout.strip())
-    start_agent("--token", testbed.command("token", "create", "--agent").stdout.strip())
-    assert (minor_of(a), minor_of(b)) == (34, 34), "a new server"
-    wait_for_agent(34)
-    wait_for_records(a=34, b=34)
+def join_at_the_clusters_version(cluster):
+    a, b, agent = cluster
+    a.restart("--cluster-init")
+    b.start(*cluster.join_flags())
+    agent.begin(*cluster.join_flags("--agent"), "--disable", "network,proxy")
+    assert (minor_of(a), minor_of(b)) == (34, 34)
+    wait_for_agent(a, 34)
+    wait_for_records(a, a=34, b=34)
 
 
-def servers_move_one_at_a_time():
-    restart(a, *at(35))
-    wait_for_records(a=35, b=34)
-    restart(b, *at(34))  # with its old configuration, which must not move the cluster back
-    restart(a)
-    assert (minor_of(a), minor_of(b)) == (35, 34), "during the move"
-    line = refused(a, *at(36))
-    assert "the server b is still at 1.34" in line
-    a.start(seconds=60)
-    restart(b)
-    wait_for_records(a=35, b=35)
+def move_one_node_at_a_time(a, b, agent):
+    wait_for_records(a.restart(*at(35)), a=35, b=34)
+    b.restart(*at(34))  # with its old configuration, which must not move the cluster back
+    a.restart()
+    assert (minor_of(a), minor_of(b)) == (35, 34)
+    assert "the server b is still at 1.34" in refused(a, 36)
+    a.start()
+    b.restart()
+    wait_for_records(a, a=35, b=35)
     agent.stop()
-    start_agent()
-    wait_for_agent(35)
+    agent.begin("--server", a.api.url, "--disable", "network,proxy")
+    wait_for_agent(a, 35)
     agent.stop()
 
 
-def objects_prevent_a_move_down():
+def move_down_with_a_newer_field(a):
     spec = {"hostnameOverride": "h", "containers": [{"name": "c", "image": "i"}]}
-    write("POST", TEMPLATES, {"metadata": {"name": "t"}, "template": {"spec": spec}})
-    line = refused(a, *at(34))
-    assert "PodTemplate default/t (PodSpec.hostnameOverride)" in line
-    a.start(*at(34), "--feature-gates", "HostnameOverride=true", seconds=60)
-    assert minor_of(a) == 34 and '"hostnameOverride":"h"' in a.get(TEMPLATES + "/t")[1], "with the gate"
-    wait_for_records(a=34)
+    create_eventually(a, TEMPLATES, named("t", template={"spec": spec}))
+    assert "PodTemplate default/t (PodSpec.hostnameOverride)" in refused(a, 34)
+    a.start(*at(34), "--feature-gates", "HostnameOverride=true")
+    assert minor_of(a) == 34 and '"hostnameOverride":"h"' in a.api.text(TEMPLATES + "/t")
+    wait_for_records(a, a=34)
 
 
-def kinds_prevent_a_move_down():
-    for minor in 35, 36, 37:
-        restart(a, *at(minor))
-        restart(b)
-        wait_for_records(a=minor, b=minor)
-    write("POST", RULES, {"metadata": {"name": "r"}, "spec": {"taint": {"key": "k", "effect": "None"}}})
-    line = refused(a, *at(36))
-    assert "lacks: DeviceTaintRule r (its kind does not exist); start" in line
-    a.start(seconds=60)
-    write("DELETE", RULES + "/r")
+def move_down_with_a_newer_kind(a, b):
+    create_eventually(a, RULES, named("r", spec={"taint": {"key": "k", "effect": "None"}}))
+    assert "lacks: DeviceTaintRule r (its kind does not exist); start" in refused(a, 36)
+    a.start()
+    wait_for("the deletion", lambda: a.api.attempt("DELETE", RULES + "/r").status == 200)
     for server in a, b:
-        restart(server, *at(36))
-    assert a.get(RULES)[0] == 404 and "storagemigration" not in a.get("/apis")[1], "1.37's kinds are served"
-    wait_for("the group's APIService to go", lambda: "storagemigration" not in a.kubectl("get", "apiservices").stdout)
+        server.restart(*at(36))
+    assert http_status(a, RULES) == 404 and "storagemigration" not in a.api.text("/apis")
+    a.api.wait_list("apiservice", lambda services: "storagemigration" not in str(services))
 
 
-STEPS = [
-    the_cluster_keeps_its_version,
-    new_nodes_follow_it,
-    servers_move_one_at_a_time,
-    objects_prevent_a_move_down,
-    kinds_prevent_a_move_down,
-]
-raise SystemExit(harness.run_steps("version_moves", STEPS, testbed))
+@pytest.mark.full
+def test_nodes_move_up_and_down(cluster):
+    a, b, agent = cluster
+    join_at_the_clusters_version(cluster)
+    move_one_node_at_a_time(a, b, agent)
+    move_down_with_a_newer_field(a)
+    for minor in 35, 36, 37:
+        a.restart(*at(minor))
+        b.restart()
+        wait_for_records(a, a=minor, b=minor)
+    move_down_with_a_newer_kind(a, b)

@@ -1,5 +1,7 @@
 """Clusters of several nodes: each machine is a network namespace on a bridge in the sandbox."""
+import collections
 import contextlib
+import itertools
 import json
 import re
 import shutil
@@ -8,15 +10,19 @@ import time
 import urllib.request
 
 import sandbox
-from api import CONNECTION_ERRORS
-from common import TIMEOUT, run, sh, wait_for
+from api import CONNECTION_ERRORS, is_ready
+from common import ROOT, TIMEOUT, run, sh, wait_for
+from manifests import manifest
 from networks import BRIDGE_MAC, Network
 from nodes import Agent, Server
+from slowdown import scaled
 
 BRIDGE, BRIDGE_IP = "ha-bridge", "10.77.0.254"
-DATASTORES = "raft", "etcd"
 NO_NODE = ["--disable", "kubelet,network,proxy"]
 MAPS = "/api/v1/namespaces/default/configmaps"
+SECRETS = "/api/v1/namespaces/default/secrets"
+PODS = "/api/v1/namespaces/default/pods"
+Pod = collections.namedtuple("Pod", "name ip node")
 NAT = """
 table ip nat {{
   chain out {{ type nat hook postrouting priority srcnat; oifname eth0 snat to {outside}; }}
@@ -34,7 +40,7 @@ class Cluster:
             f"ip link add {BRIDGE} address {BRIDGE_MAC} type bridge && ip link set {BRIDGE} up"
             f" && ip address add {BRIDGE_IP}/24 dev {BRIDGE}"
         )
-        self.nodes = {}
+        self.nodes, self._numbers = {}, itertools.count(1)
         self.etcd = Etcd().start() if datastore == "etcd" else None
         self.flags = [*flags, *(["--datastore", self.etcd.url] if self.etcd else [])]
         for name in servers:
@@ -57,10 +63,9 @@ class Cluster:
 
     def add(self, kind, name, *flags, behind_nat=False):
         """Returns a new node. Its `link` is its port of the bridge. A NAT `router` lets connections out and none in."""
-        number = len(self.nodes) + 1
-        network, ip, link, router = Network.create(), f"10.77.0.{number}", f"ha{number}", None
-        sh(f"ip link add {link} master {BRIDGE} up type veth peer name eth0 netns {network.name}")
-        network.add_address("eth0", ip + "/24")
+        number = next(self._numbers)
+        ip, link, router = f"10.77.0.{number}", f"ha{number}", None
+        network = attach_network(link, ip)
         if behind_nat:
             network.nft(NAT.format(outside=ip))
             router, network, ip = network, Network.create(), "192.168.77.2"
@@ -70,6 +75,11 @@ class Cluster:
         node = self.nodes[name] = kind(*flags, name=name, network=network, ip=ip)
         node.link, node.router = link, router
         return node
+
+    def spare(self, name="spare"):
+        """Returns a server on a new machine, which the other methods ignore."""
+        self.add(Server, name, *self.flags)
+        return self.nodes.pop(name)
 
     def start(self, *flags):
         """Starts the first server with `flags`, and joins all other nodes. A single server does not use Raft."""
@@ -110,6 +120,15 @@ class Cluster:
 
         return wait_for("a leader", lambda: next(filter(leads, self.servers), None))
 
+    def wait_for_nodes(self):
+        """Waits until the scheduler may use every machine."""
+
+        def usable(nodes):
+            return {n["metadata"]["name"] for n in nodes if is_ready(n) and not n["spec"].get("taints")}
+
+        self.servers[0].api.wait_list("node", lambda nodes: usable(nodes) >= self.nodes.keys())
+        return self
+
     def wait_for_voters(self, count=3, seconds=TIMEOUT):
         """Waits until all servers are healthy voters without replication lag."""
 
@@ -120,6 +139,14 @@ class Cluster:
             )
 
         wait_for(f"{count} healthy voters", probe, seconds)
+
+
+def attach_network(link, ip):
+    """Returns a new Network, whose port of the bridge is `link`."""
+    network = Network.create()
+    sh(f"ip link add {link} master {BRIDGE} up type veth peer name eth0 netns {network.name}")
+    network.add_address("eth0", ip + "/24")
+    return network
 
 
 def local_status(server):
@@ -155,6 +182,49 @@ def join_at(server, token=None):
 def http_status(server, path, timeout=15):
     """Of a GET request; 0 if there is no response."""
     return server.api.attempt("GET", path, timeout=timeout).status
+
+
+def curl(network, *args, seconds=3):
+    """Returns the body, or "" after a failure."""
+    with network.entered():
+        return run("curl", "-sf", "-m", scaled(seconds), *args, ok=False).stdout.strip()
+
+
+def named(name, **fields):
+    """An object whose kind follows from the path of the request."""
+    return {"metadata": {"name": name}, **fields}
+
+
+def demo_pod(name, **spec):
+    return manifest("Pod", name, spec={"containers": [{"name": "c", "image": "skiff/demo"}], **spec})
+
+
+def store_revision(api):
+    return api.expect(200, "GET", "/skiff/v1/store")["revision"]
+
+
+def wait_for_pods(api, app, count, holds=bool):
+    """Returns the sorted Pod tuples of those that are ready and not terminating, once there are `count` and holds(tuples)."""
+
+    def ready(pods):
+        pods = [p for p in pods if is_ready(p) and "deletionTimestamp" not in p["metadata"]]
+        pods = sorted(Pod(p["metadata"]["name"], p["status"]["podIP"], p["spec"]["nodeName"]) for p in pods)
+        return len(pods) == count and holds(pods) and pods
+
+    return ready(api.wait_list("pod", ready, labelSelector=f"app={app}"))
+
+
+def run_web_example(api, replicas):
+    api.create((ROOT / "configs/examples/web.yaml").read_text().replace("replicas: 3", f"replicas: {replicas}"))
+    return wait_for_pods(api, "web", replicas)
+
+
+def wait_for_exec(api, pod):
+    wait_for(f"a command in {pod}", lambda: api.exec(pod, "true", ok=False).returncode == 0)
+
+
+def wait_for_kubelet(server, node):
+    wait_for(f"the kubelet of {node}", lambda: http_status(server, f"/api/v1/nodes/{node.name}/proxy/healthz") == 200)
 
 
 def create_eventually(server, path, body):

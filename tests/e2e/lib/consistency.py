@@ -1,98 +1,67 @@
 """Checks that three real servers answer as one. Shared by the tests for Raft and for an external etcd."""
-import concurrent.futures
-import http.client
-import json
-import ssl
 import threading
-import time
+from concurrent.futures import ThreadPoolExecutor
 
-from harness import check, wait_for
-from multinode import run
+import pytest
 
-FLAGS = ["--disable", "kubelet,network,proxy"]
-MAPS = "/api/v1/namespaces/default/configmaps"
-RBAC = "/apis/rbac.authorization.k8s.io/v1"
+from api import condition
+from clusters import MAPS, NO_NODE, PODS, Cluster, blocked, create_eventually, demo_pod, http_status, named
+from common import wait_for
+from manifests import binding, deployment, manifest
+
 ROUNDS = 5
 
 
-def named(name, **fields):
-    return {"metadata": {"name": name}, **fields}
+def connected(api):
+    """Opens the connection, so that the next request follows one on another server as closely as possible."""
+    api.request("GET", "/livez")
+    return api
 
 
-def pod(name):
-    return named(name, spec={"nodeName": "absent", "containers": [{"name": "c", "image": "x"}]})
+def at_once(cluster, requests):
+    """Posts them concurrently, spread over the servers, and returns the sorted statuses."""
+    start = threading.Barrier(len(requests))
+
+    def post(number):
+        api = connected(cluster.servers[number % 3].api)
+        start.wait()
+        return api.request("POST", *requests[number]).status
+
+    with ThreadPoolExecutor(len(requests)) as pool:
+        return sorted(pool.map(post, range(len(requests))))
 
 
-class Api:
-    """One connection to one server, as the administrator or with a token. It is opened first, so that a request follows
-    the previous one on another server as closely as possible."""
-
-    def __init__(self, server, token=None):
-        context = (
-            ssl.create_default_context(cafile=str(server.data / "pki" / "ca.crt")) if token else server.testbed.tls()
-        )
-        self.connection = http.client.HTTPSConnection(server.ip, 6443, timeout=60, context=context)
-        self.connection.connect()
-        self.name = server.name
-        self.headers = {"Authorization": f"Bearer {token}"} if token else {}
-        self.response = None
-
-    def request(self, method, path, body=None, headers=()):
-        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        self.connection.request(
-            method,
-            path,
-            None if body is None else json.dumps(body),
-            {"Content-Type": kind, **self.headers, **dict(headers)},
-        )
-        self.response = self.connection.getresponse()
-        return self.response.status, json.loads(self.response.read())
-
-    def expect(self, status, method, path, body=None, headers=()):
-        got, document = self.request(method, path, body, headers)
-        assert got == status, f"{method} {path} at {self.name}: {got}, not {status}: {document}"
-        return document
+def admin_binding(kind, namespace, account):
+    subject = {"kind": "ServiceAccount", "name": account, "namespace": namespace}
+    return {**binding(account, "cluster-admin", None, kind), "subjects": [subject]}
 
 
 class Checks:
-    """`leader()` returns the server that runs the controllers. `peers` are the addresses that a server needs for a quorum."""
+    datastore = None
 
-    def __init__(self, testbed, leader, peers):
-        self.servers = list(testbed.servers.values())
-        self.leader, self.peers = leader, peers
+    @pytest.fixture(scope="class")
+    def cluster(self):
+        cluster = Cluster(*NO_NODE, datastore=self.datastore).start()
+        cluster["a"].api.create(manifest("Node", "absent"))  # without it, its pods would be garbage collected
+        return cluster
 
-    def steps(self):
-        return [
-            self.a_write_follows_one_on_another_server,
-            self.a_refusal_follows_one_on_another_server,
-            self.new_limits_apply_at_once,
-            self.quotas_and_budgets_hold,
-            self.one_definition_gets_a_kind,
-            self.a_cut_off_server_refuses_reads,
-            self.a_paused_leader_creates_nothing_more,
-        ]
+    @pytest.fixture
+    def leader(self, cluster):
+        return cluster.leader()
 
-    def leader_and_follower(self):
-        leader = self.leader()
-        return leader, next(s for s in self.servers if s is not leader)
+    @pytest.fixture
+    def follower(self, cluster, leader):
+        return cluster.others(leader)[0]
 
-    def pair(self):
-        return [Api(server) for server in self.leader_and_follower()]
+    @pytest.fixture
+    def first(self, leader):
+        return connected(leader.api)
 
-    def at_once(self, requests):
-        """Posts them concurrently, spread over the servers, and returns the sorted statuses."""
-        connections = [Api(self.servers[n % 3]) for n in range(len(requests))]
-        start = threading.Barrier(len(connections))
+    @pytest.fixture
+    def second(self, follower):
+        return connected(follower.api)
 
-        def post(connection, request):
-            start.wait()
-            return connection.request("POST", *request)[0]
-
-        with concurrent.futures.ThreadPoolExecutor(len(connections)) as pool:
-            return sorted(pool.map(post, connections, requests))
-
-    def a_write_follows_one_on_another_server(self):
-        first, second = self.pair()
+    def test_write_follows_one_on_another_server(self, first, second):
         for i in range(ROUNDS):
             one = f"{MAPS}/c{i}"
             first.expect(201, "POST", MAPS, named(f"c{i}", data={"v": "old"}))
@@ -109,186 +78,107 @@ class Checks:
             first.expect(201, "POST", MAPS, named(f"f{i}"))
             second.expect(409, "POST", MAPS + "?dryRun=All", named(f"f{i}"))
 
-    def a_refusal_follows_one_on_another_server(self):
-        leader, follower = self.leader_and_follower()
-        first, second = Api(leader), Api(follower)
+    def test_refusal_follows_a_write_on_another_server(self, first, second):
         for i in range(ROUNDS):
             space = f"/api/v1/namespaces/r{i}"
             first.expect(201, "POST", "/api/v1/namespaces", named(f"r{i}"))
             second.expect(201, "POST", space + "/configmaps", named("c"))
             first.expect(201, "POST", space + "/serviceaccounts", named("s"))
-            token = second.expect(201, "POST", space + "/serviceaccounts/s/token", {"spec": {}})["status"]["token"]
-            user = Api(follower, token)
-            first.expect(
-                201,
-                "POST",
-                f"{RBAC}/namespaces/r{i}/rolebindings",
-                named(
-                    "s",
-                    roleRef={"kind": "ClusterRole", "name": "cluster-admin"},
-                    subjects=[{"kind": "ServiceAccount", "name": "s", "namespace": f"r{i}"}],
-                ),
-            )
+            user = connected(second.as_user(second.token("s", f"r{i}")))
+            first.create(admin_binding("RoleBinding", f"r{i}", "s"), namespace=f"r{i}")
             user.expect(201, "POST", space + "/configmaps", named("by-user"))
             first.expect(200, "DELETE", space + "/serviceaccounts/s")
             user.expect(401, "GET", space + "/configmaps/c")
 
-    def new_limits_apply_at_once(self):
-        first, second = self.pair()
+    def test_new_limits_apply_at_once(self, first, second):
         for i in range(ROUNDS):
-            space = f"/api/v1/namespaces/r{i}"
+            space = f"/api/v1/namespaces/l{i}"
+            first.create_namespace(f"l{i}")
             second.expect(200, "GET", space)
             first.expect(201, "POST", space + "/resourcequotas", named("q", spec={"hard": {"secrets": "0"}}))
             second.expect(403, "POST", space + "/secrets", named("s"))
             first.expect(200, "DELETE", space)
-            status, document = second.request("POST", space + "/configmaps", named("late"))
-            assert status in (403, 404), f"an object was created in a deleted namespace: {status} {document}"
+            second.expect((403, 404), "POST", space + "/configmaps", named("late"))
 
-    def quotas_and_budgets_hold(self):
-        first = Api(self.leader())
+    def test_quotas_and_budgets_hold(self, cluster, first):
         for i in range(2):
-            space, budgets = f"/api/v1/namespaces/q{i}", f"/apis/policy/v1/namespaces/q{i}/poddisruptionbudgets"
-            first.expect(201, "POST", "/api/v1/namespaces", named(f"q{i}"))
-            first.expect(201, "POST", space + "/resourcequotas", named("q", spec={"hard": {"pods": "5"}}))
-            wait_for("the default account", lambda: first.request("GET", space + "/serviceaccounts/default")[0] == 200)
-            if i == 0:  # without it, the pods would be garbage collected
-                first.expect(201, "POST", "/api/v1/nodes", named("absent"))
-            statuses = self.at_once([(space + "/pods", pod(f"p{n}")) for n in range(24)])
+            api = first.create_namespace(f"q{i}")
+            pods = api.path("pod")
+            api.create(manifest("ResourceQuota", "q", spec={"hard": {"pods": "5"}}))
+            statuses = at_once(cluster, [(pods, demo_pod(f"p{n}", nodeName="absent")) for n in range(24)])
             assert statuses == [201] * 5 + [403] * 19, f"a quota of 5: {statuses}"
-            names = [p["metadata"]["name"] for p in first.expect(200, "GET", space + "/pods")["items"]]
-            assert len(names) == 5, f"pods: {names}"
+            names = api.names("pod")
+            assert len(names) == 5, names
+            running = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
             for name in names:
-                first.expect(
-                    200,
-                    "PATCH",
-                    f"{space}/pods/{name}/status",
-                    {"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}},
-                )
-            first.expect(201, "POST", budgets, named("b", spec={"minAvailable": 4, "selector": {}}))
-            wait_for(
-                "one disruption is allowed",
-                lambda: first.expect(200, "GET", budgets + "/b")["status"]["disruptionsAllowed"] == 1,
-            )
-            statuses = self.at_once([(f"{space}/pods/{name}/eviction", named(name)) for name in names[:3]])
+                api.patch("pod", name, {"status": running}, subresource="status")
+            api.create(manifest("PodDisruptionBudget", "b", "policy/v1", spec={"minAvailable": 4, "selector": {}}))
+            api.wait("pdb", "b", lambda budget: budget["status"]["disruptionsAllowed"] == 1)
+            statuses = at_once(cluster, [(f"{pods}/{name}/eviction", named(name)) for name in names[:3]])
             assert statuses == [201, 429, 429], f"a disruption budget of 1: {statuses}"
-            pods = first.expect(200, "GET", space + "/pods")["items"]
-            assert sum("deletionTimestamp" in p["metadata"] for p in pods) == 1, "a refused eviction deleted its pod"
+            deleted = [pod for pod in api.list("pod") if "deletionTimestamp" in pod["metadata"]]
+            assert len(deleted) == 1, "a refused eviction deleted its pod"
 
-    def one_definition_gets_a_kind(self):
-        first, path = Api(self.leader()), "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+    def test_one_definition_gets_a_kind(self, cluster, first):
         version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {"type": "object"}}}
 
         def definition(group, plural):
             names = {"plural": plural, "singular": plural + "one", "kind": "Same"}
-            return named(
-                f"{plural}.{group}", spec={"group": group, "scope": "Cluster", "names": names, "versions": [version]}
-            )
+            spec = {"group": group, "scope": "Cluster", "names": names, "versions": [version]}
+            return named(f"{plural}.{group}", spec=spec)
 
-        def established(name):
-            conditions = first.expect(200, "GET", f"{path}/{name}")["status"].get("conditions") or []
-            return next((c["status"] for c in conditions if c["type"] == "Established"), None)
+        def established(crd):
+            return condition(crd, "Established")["status"]
 
         for i in range(ROUNDS):
-            rivals = [definition(f"g{i}.example.com", plural) for plural in ("a", "b", "c")]
-            assert self.at_once([(path, rival) for rival in rivals]) == [201] * 3, "a definition was refused"
-            statuses = [wait_for("a status", lambda: established(r["metadata"]["name"])) for r in rivals]
-            assert sorted(statuses) == ["False", "False", "True"], f"established: {statuses}"
+            rivals = [definition(f"g{i}.example.com", plural) for plural in "abc"]
+            assert at_once(cluster, [(first.path("crd"), rival) for rival in rivals]) == [201] * 3
+            statuses = [established(first.wait("crd", rival["metadata"]["name"], established)) for rival in rivals]
+            assert sorted(statuses) == ["False", "False", "True"], statuses
 
-    def a_cut_off_server_refuses_reads(self):
-        leader, follower = self.leader_and_follower()
-        first, second = Api(leader), Api(follower)
-        accounts = "/api/v1/namespaces/default/serviceaccounts"
-        first.expect(201, "POST", accounts, named("revoked"))
-        first.expect(
-            201,
-            "POST",
-            f"{RBAC}/clusterrolebindings",
-            named(
-                "revoked",
-                roleRef={"kind": "ClusterRole", "name": "cluster-admin"},
-                subjects=[{"kind": "ServiceAccount", "name": "revoked", "namespace": "default"}],
-            ),
-        )
-        token = first.expect(201, "POST", accounts + "/revoked/token", {"spec": {}})["status"]["token"]
-        Api(follower, token).expect(200, "GET", f"{MAPS}/c0")
-        peers = ", ".join(ip for ip in self.peers if ip != follower.ip)
-        within = ["ip", "netns", "exec", follower.space, "nft"]
-        run(
-            *within,
-            "-f",
-            "-",
-            input=f"""table ip cut {{
-            chain in {{ type filter hook input priority 0; ip saddr {{ {peers} }} drop; }}
-            chain out {{ type filter hook output priority 0; ip daddr {{ {peers} }} drop; }}
-        }}""",
-        )
-        try:
-            first.expect(201, "POST", MAPS, named("elsewhere"))
-            first.expect(200, "DELETE", accounts + "/revoked")
-            stale = {"Skiff-Allow-Stale": "true"}
-            refused = [
-                (None, f"{MAPS}/elsewhere", {}),
-                (None, MAPS, {}),
-                (None, MAPS + "?watch=1", {}),
-                (token, f"{MAPS}/c0", {}),
-                (token, f"{MAPS}/c0?resourceVersion=0", {}),
-                (token, f"{MAPS}/c0", stale),
-            ]
-            with concurrent.futures.ThreadPoolExecutor(len(refused) + 1) as pool:
-                local = pool.submit(second.expect, 200, "GET", f"{MAPS}/c0", None, stale)
-                list(pool.map(lambda r: Api(follower, r[0]).expect(503, "GET", r[1], None, r[2]), refused))
-                local.result()
-            assert second.response.headers["Skiff-Stale"] == "true", "the local copy is not marked"
+    def test_cut_off_server_refuses_reads(self, cluster, follower, first, second):
+        known, stale = f"{MAPS}/known", {"Skiff-Allow-Stale": "true"}
+        first.create(manifest("ConfigMap", "known"), manifest("ServiceAccount", "revoked"))
+        first.create(admin_binding("ClusterRoleBinding", "default", "revoked"))
+        user = second.as_user(first.token("revoked"))
+        user.expect(200, "GET", known)
+        refused = [
+            (second, f"{MAPS}/elsewhere", {}),
+            (second, MAPS, {}),
+            (second, MAPS + "?watch=1", {}),
+            (user, known, {}),
+            (user, known + "?resourceVersion=0", {}),
+            (user, known, stale),
+        ]
+        peers = [cluster.etcd] if cluster.etcd else cluster.others(follower)
+        with blocked(follower, peers, peers), ThreadPoolExecutor(len(refused)) as pool:
+            first.create(manifest("ConfigMap", "elsewhere"))
+            first.delete("serviceaccount", "revoked", wait=False)
+            refusals = [pool.submit(api.expect, 503, "GET", path, None, headers) for api, path, headers in refused]
+            local = second.request("GET", known, headers=stale)
+            assert (local.status, local.headers["Skiff-Stale"]) == (200, "true"), local
+            for refusal in refusals:
+                refusal.result()
             second.expect(200, "GET", MAPS + "?resourceVersion=0")
-        finally:
-            run(*within, "delete", "table", "ip", "cut")
-        wait_for("the server catches up", lambda: follower.get(f"{MAPS}/elsewhere", timeout=15)[0] == 200, 60)
-        Api(follower, token).expect(401, "GET", f"{MAPS}/c0")
+        wait_for("the server to catch up", lambda: http_status(follower, f"{MAPS}/elsewhere") == 200)
+        user.expect(401, "GET", known)
+        follower.wait_until_ready()
 
-    def a_paused_leader_creates_nothing_more(self):
-        leader, follower = self.leader_and_follower()
-        first, pods, count = Api(leader), "/api/v1/namespaces/default/pods", 200
-        begin = first.expect(200, "GET", pods)["metadata"]["resourceVersion"]
-        watch = Api(leader).connection
-        watch.request("GET", f"{pods}?watch=1&resourceVersion={begin}")
+    @pytest.mark.full
+    def test_paused_leader_creates_nothing_more(self, leader, first, second):
+        count, begin = 200, first.get("pod", None)["metadata"]["resourceVersion"]
+        watch = first.connect()
+        watch.request("GET", f"{PODS}?watch=1&resourceVersion={begin}")
         events = watch.getresponse()
-        labels = {"app": "many"}
-        first.expect(
-            201,
-            "POST",
-            "/apis/apps/v1/namespaces/default/replicasets",
-            named(
-                "many",
-                spec={
-                    "replicas": count,
-                    "selector": {"matchLabels": labels},
-                    "template": {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "c", "image": "x"}]}},
-                },
-            ),
-        )
+        first.create({**deployment("many", replicas=count), "kind": "ReplicaSet"})
         events.readline()  # the controller is at work
-        leader.pause(True)
-        try:
-
-            def complete():
-                status, body, _ = follower.get(pods, timeout=15)
-                return status == 200 and len(json.loads(body)["items"]) == count
-
-            wait_for("another leader creates the pods", complete, 60, 0.3)
-        finally:
-            leader.pause(False)
-        wait_for(
-            "the old leader writes again",
-            lambda: leader.request("POST", MAPS, named(f"back-{time.monotonic()}"))[0] == 201,
-            60,
-        )
+        with leader.paused():
+            second.wait_list("pod", lambda pods: len(pods) == count)
+        create_eventually(leader, MAPS, {"metadata": {"generateName": "back-"}})
         # A pod that was created and deleted again leaves its events. The marker ends them.
-        second = Api(follower)
-        second.expect(201, "POST", pods, pod("marker"))
-        second.connection.request("GET", f"{pods}?watch=1&resourceVersion={begin}")
+        second.create(demo_pod("marker", nodeName="absent"))
         created = 0
-        for line in second.connection.getresponse():
-            event = json.loads(line)
+        for event in second.watch("pod", resourceVersion=begin):
             if event["object"]["metadata"]["name"] == "marker":
                 break
             created += event["type"] == "ADDED"
