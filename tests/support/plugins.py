@@ -154,7 +154,7 @@ class Storage:
 
     def volume(self, handle, context):
         path = self.directory / handle
-        if handle == "missing":
+        if handle == "vol-missing":
             context.abort(grpc.StatusCode.NOT_FOUND, "volume missing: 100% gone")
         path.mkdir(parents=True, exist_ok=True)
         return path

@@ -2,10 +2,10 @@
 """Records what the containers of random pods see under a real kubelet, containerd and runc.
 
     container_diff.py RECORDING FIRST-SEED COUNT
-    tests/e2e/run container_parity RECORDING        # runs the same pods on skiff, and lists the differences
+    tests/e2e/run container_parity --views=RECORDING        # runs the same pods on skiff, and lists the differences
 
     container_diff.py --vm RECORDING FIRST-SEED COUNT        # with cgroup v2 and AppArmor, in QEMU
-    ./dev vm "container_parity RECORDING"
+    ./dev vm "container_parity --views=RECORDING"
 
 PATH must lead to etcd, kube-apiserver, kubelet, containerd 2 and runc 1.2 or later; older ones lack user namespaces.
 Run it as root. It uses namespaces and cgroups of its own. See docs/internals/upstream.md.
@@ -19,9 +19,10 @@ import sys
 PATH = os.environ["PATH"]
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e/lib"))
 import container_view  # noqa: E402
-import harness  # noqa: E402
 import vm  # noqa: E402
+from api import Api  # noqa: E402
 from isolated_node import cgroup_mounts, run_isolated, set_up_namespaces, start_upstream  # noqa: E402
+from manifests import manifest  # noqa: E402
 
 os.environ["PATH"] = PATH  # not the older programs that the tests unpack
 
@@ -29,11 +30,10 @@ os.environ["PATH"] = PATH  # not the older programs that the tests unpack
 def start_node(scratch):
     set_up_namespaces(scratch)
     start_upstream(scratch, container_view.write_images(scratch), ["--unsafe-no-fsync"], **container_view.KUBELET)
+    api = container_view.admin()
     # In place of the controller manager.
-    container_view.create("serviceaccounts", {"metadata": {"name": "default"}})
-    container_view.create("configmaps", {"metadata": {"name": "kube-root-ca.crt"}, "data": {"ca.crt": "unused"}})
-    node = f"/api/v1/nodes/{container_view.NODE}"
-    harness.wait_for("the node", lambda: "KubeletReady" in container_view.request("GET", node)[1], 120, 1)
+    api.create(manifest("ServiceAccount", "default"), manifest("ConfigMap", "kube-root-ca.crt", data={"ca.crt": "unused"}))
+    api.wait_condition("node", container_view.NODE, seconds=120)
 
 
 def run_in_vm(file, first, count):
@@ -44,7 +44,7 @@ def run_in_vm(file, first, count):
 
 def kubelet_log(name):
     """skiff's API server would not accept the kubelet's certificate."""
-    return container_view.request("GET", f"/containerLogs/default/{name}/main", port=10250)[1]
+    return Api("https://127.0.0.1:10250", token="admin").request("GET", f"/containerLogs/default/{name}/main").text
 
 
 def record(file, first, count):
@@ -58,7 +58,7 @@ def record(file, first, count):
         for output, pod in zip(container_view.observe(pods, scratch, kubelet_log), pods):
             views.append(container_view.parse_view(output, pod))
             print(pod["metadata"]["name"], views[-1].get("failure", "recorded"), flush=True)
-    except harness.Failure:
+    except AssertionError:
         subprocess.run("tail -n 5 *.log", shell=True)
         raise
     finally:

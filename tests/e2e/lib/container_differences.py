@@ -1,12 +1,12 @@
 """Runs the pods of a recording (container_view.py) on skiff, and compares what their containers see."""
 import collections
-import json
 import os
 import pathlib
 import re
 
 import container_view
-from harness import check
+import sandbox
+from nodes import Server
 
 SAMPLE = pathlib.Path(__file__).with_name("container_views.jsonl")
 MEMSW = "/run/skiff/cgroup/memory/memory.memsw.limit_in_bytes"  # where skiff mounts it in a network namespace
@@ -75,26 +75,24 @@ def agree(key, theirs, ours, pod, here, recorded):
     return intended is not None and re.fullmatch(intended, str(ours))
 
 
-def start(node):
-    """Starts an ImageLab with the probe's images."""
-    container_view.set_up_host(node.data)
-    node.flags += ["--node-name", container_view.NODE, "--token-auth-file", str(node.data / "tokens")]
-    (node.data / "kubelet.json").write_text(json.dumps(container_view.KUBELET))
-    node.flags += ["--kubelet-config", str(node.data / "kubelet.json")]
-    node.start()
-    node.wait_for_service_account()
-    for archive in container_view.write_images(node.data):
-        node.image("import", str(archive))
+def start_server():
+    """Returns a server with the probe's images."""
+    server = Server(name=container_view.NODE).with_users()
+    container_view.set_up_host(server.files)
+    server.start_node(*server.kubelet_config(**container_view.KUBELET))
+    for archive in container_view.write_images(server.files):
+        server.skiff("image", "import", archive)
+    return server
 
 
-def check_views(node, recording, select, ignored=()):
+def check_views(select, recording=None, ignored=()):
     """`select` picks from the list of (pod, view) pairs. `ignored` names properties. Prints every difference."""
-    recorded, pods, views = container_view.load_recording(recording)
+    recorded, pods, views = container_view.load_recording(recording or SAMPLE)
     here = container_view.describe_host()
     cases = select(list(zip(pods, views)))
     assert cases, "no pod was selected"
     differences = collections.defaultdict(list)
-    for (pod, theirs), output in zip(cases, container_view.observe([pod for pod, _ in cases], node.data)):
+    for output, (pod, theirs) in zip(container_view.observe([pod for pod, _ in cases], sandbox.directory()), cases):
         ours = container_view.parse_view(output, pod)
         keys = {"failure"} if "failure" in ours or theirs.get("failure") else {*theirs, *ours} - set(ignored)
         for key in keys:

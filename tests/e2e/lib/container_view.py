@@ -1,9 +1,9 @@
 """Random pods, and what their containers see from inside, in a form that does not depend on the machine or the run.
 
-tests/upstream/container_diff.py records the views under a kubelet with containerd; container_parity.py compares skiff's."""
+tests/upstream/container_diff.py records the views under a kubelet with containerd; e2e.container_parity compares skiff's."""
 import collections
 import ctypes
-import http.client
+import functools
 import json
 import os
 import pathlib
@@ -11,15 +11,14 @@ import random
 import re
 import resource
 import shutil
-import ssl
-import subprocess
 
-import harness
-from harness import check, wait_for
-from image_lab import directory, entry, layer
+from api import Api
+from common import run, text_of, wait_for
+from images import directory, docker_archive, entry, layer
+from manifests import manifest
+from pods import container_id, log_of, resize, wait_container
 
 NODE = "node"
-PODS = "/api/v1/namespaces/default/pods"
 HOST_VOLUME = "@HOST@"  # stands for a directory of the run
 PASSWD = b"root:x:0:0::/root:/bin/sh\nweb:x:101:102::/srv/web:/bin/sh\napp:x:1000:1000::/home/app:/bin/sh\n"
 GROUP = b"root:x:0:\nweb:x:102:\nlogs:x:500:web,app\nwheel:x:10:root\napp:x:1000:\n"
@@ -183,7 +182,7 @@ class Generator(random.Random):
 
 
 def has_huge_pages():
-    return int(harness.text_of("/proc/sys/vm/nr_hugepages") or 0) > 0
+    return int(text_of("/proc/sys/vm/nr_hugepages") or 0) > 0
 
 
 def random_pod(seed):
@@ -194,8 +193,7 @@ def write_images(scratch):
     """Builds `scratch`/probe, and returns the archives of IMAGES."""
     program = scratch / "probe"
     source = pathlib.Path(__file__).with_name("container_probe.c")
-    built = subprocess.run(["gcc", "-static", "-o", program, source], capture_output=True, text=True)
-    assert built.returncode == 0, built.stderr
+    run("gcc", "-static", "-o", program, source)
     files = layer(
         entry("probe", program.read_bytes(), mode=0o755),
         *(directory(name) for name in ("etc", "srv", "v")),
@@ -208,36 +206,22 @@ def write_images(scratch):
     )
     archives = [scratch / f"image{number}.tar" for number in range(len(IMAGES))]
     for archive, (name, settings) in zip(archives, IMAGES.items()):
-        harness.docker_archive(archive, name, ["/probe"], layers=[files], **settings)
+        docker_archive(archive, name, ["/probe"], layers=[files], **settings)
     return archives
 
 
-def request(method, path, body=None, port=6443):
-    """Returns the status and the text of the response from the API server on this host."""
-    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
-    connection = http.client.HTTPSConnection("127.0.0.1", port, timeout=60, context=tls)
-    try:
-        kind = "application/strategic-merge-patch+json" if method == "PATCH" else "application/json"
-        headers = {"Authorization": "Bearer admin", "Content-Type": kind}
-        connection.request(method, path, body and json.dumps(body), headers)
-        response = connection.getresponse()
-        return response.status, response.read().decode(errors="replace")
-    finally:
-        connection.close()
-
-
-def create(kind, document, prefix="/api/v1/namespaces/default"):
-    status, text = request("POST", f"{prefix}/{kind}", document)
-    assert status == 201, f"failed to create {document}: {text}"
+@functools.cache
+def admin():
+    """A client of the API server on this host, with the token that set_up_host() writes."""
+    return Api(token="admin")
 
 
 def describe_host():
     """What decides which parts of two machines' views can be compared."""
-    capabilities = re.search(r"CapBnd:\s(\w+)", harness.text_of("/proc/self/status"))[1]
+    capabilities = re.search(r"CapBnd:\s(\w+)", text_of("/proc/self/status"))[1]
     hierarchies = [line.split(":")[1] for line in open("/proc/self/cgroup")]
     return {
-        "apparmor": [harness.text_of("/sys/module/apparmor/parameters/enabled"), bool(shutil.which("apparmor_parser"))],
+        "apparmor": [text_of("/sys/module/apparmor/parameters/enabled"), bool(shutil.which("apparmor_parser"))],
         "capabilities": int(capabilities, 16),
         "cgroups": sorted(hierarchies),
         "kmsg": [f"{s.st_mode:o} {s.st_gid}" for s in map(os.stat, pathlib.Path("/dev").glob("kmsg"))],
@@ -252,7 +236,7 @@ def cgroup_mounts():
 
 def cgroup_limits(container_id, stage):
     """The limits of a container and its pod as the host sees them, in the probe's format."""
-    memberships = "".join(harness.text_of(f"/proc/{pid}/cgroup") for pid in os.listdir("/proc") if pid.isdigit())
+    memberships = "".join(text_of(f"/proc/{pid}/cgroup") for pid in os.listdir("/proc") if pid.isdigit())
     paths = set(re.findall(rf":(/.*/{container_id})", memberships))
     groups = [pathlib.Path(mount[0] + path) for mount in cgroup_mounts() for path in paths]
     return "".join(
@@ -266,63 +250,51 @@ def cgroup_limits(container_id, stage):
 
 def observe_limits(pod):
     """Returns cgroup_limits() of a running pod, and again after the resize that its annotation asks for."""
-    path = f"{PODS}/{pod['metadata']['name']}"
-
-    def status():
-        return json.loads(request("GET", path)[1])["status"]["containerStatuses"][0]
-
-    container_id = status()["containerID"].split("/")[-1]
-    limits = cgroup_limits(container_id, "new")
+    api, name = admin(), pod["metadata"]["name"]
+    container = container_id(api.get("pod", name))
+    limits = cgroup_limits(container, "new")
     if "annotations" not in pod["metadata"]:
         return limits
     wanted = json.loads(pod["metadata"]["annotations"]["resize"])
-    code, text = request("PATCH", f"{path}/resize", {"spec": {"containers": [{"name": "main", "resources": wanted}]}})
-    assert code == 200, text
-    wait_for("the resize", lambda: wanted["limits"].items() <= status()["resources"]["limits"].items(), 90, 0.3)
-    return limits + cgroup_limits(container_id, "resized")
+    resize(api, name, "main", **wanted)
+    wait_container(api, name, lambda status: wanted["limits"].items() <= status["resources"]["limits"].items())
+    return limits + cgroup_limits(container, "resized")
 
 
-def pod_log(name):
-    return request("GET", f"{PODS}/{name}/log")[1]
-
-
-def observe(pods, scratch, log=pod_log):
+def observe(pods, scratch, log=lambda name: log_of(admin(), name)):
     """Runs the pods and yields the output of each, or why it did not start."""
-    at_once = 4 if os.cpu_count() == 1 else 8  # so that their requests fit
-    create("configmaps", {"metadata": {"name": "data"}, "data": {"key": "value"}})
-    create("secrets", {"metadata": {"name": "data"}, "stringData": {"key": "value"}})
-    overhead = {"handler": "skiff", "overhead": {"podFixed": {"cpu": "10m", "memory": "5Mi"}}}
-    create("runtimeclasses", {"metadata": {"name": "overhead"}, **overhead}, "/apis/node.k8s.io/v1")
+    api, at_once = admin(), 4 if os.cpu_count() == 1 else 8  # so that their requests fit
+    overhead = {"podFixed": {"cpu": "10m", "memory": "5Mi"}}
+    api.apply(
+        manifest("ConfigMap", "data", data={"key": "value"}),
+        manifest("Secret", "data", stringData={"key": "value"}),
+        manifest("RuntimeClass", "overhead", "node.k8s.io/v1", handler="skiff", overhead=overhead),
+    )
     volume = scratch / "volume"
     volume.mkdir()
-    # Shared, as on a host with systemd.
-    subprocess.run(["mount", "-t", "tmpfs", "--make-shared", "-o", "mode=755", "host", volume], check=True)
+    run("mount", "-t", "tmpfs", "--make-shared", "-o", "mode=755", "host", volume)  # shared, as with systemd
 
     def output(name):
-        status = json.loads(request("GET", f"{PODS}/{name}")[1])["status"]
+        status = api.get("pod", name)["status"]
         state = status.get("containerStatuses", [{"state": {}}])[0]["state"]
         reason = state.get("waiting", state.get("terminated", {})).get("reason", "ContainerCreating")
         if reason not in ("ContainerCreating", "PodInitializing") or status["phase"] == "Failed":
             return f"failure\t{state or status}\n"
-        selector = f"involvedObject.name={name},reason=FailedCreatePodSandBox"
-        for event in json.loads(request("GET", f"/api/v1/namespaces/default/events?fieldSelector={selector}")[1])[
-            "items"
-        ]:
+        for event in api.list("event", fieldSelector=f"involvedObject.name={name},reason=FailedCreatePodSandBox"):
             return f"failure\t{event['message']}\n"
         text = log(name).replace("\r", "") if "running" in state else ""
         return text.endswith("\nend\n") and text.removesuffix("end\n")
 
     for first in range(0, len(pods), at_once):
-        names = [pod["metadata"]["name"] for pod in pods[first : first + at_once]]
-        for pod in pods[first : first + at_once]:
+        batch = {pod["metadata"]["name"]: pod for pod in pods[first : first + at_once]}
+        for pod in batch.values():
             pod = json.loads(json.dumps(pod).replace(HOST_VOLUME, str(volume)))
             pod["spec"].update(nodeName=NODE, restartPolicy="Never", terminationGracePeriodSeconds=1)
-            create("pods", pod)
-        for name, pod in zip(names, pods[first:]):
-            text = wait_for(f"the output of {name}", lambda: output(name), 60, 0.3)
+            api.create({"apiVersion": "v1", "kind": "Pod", **pod})
+        for name, pod in batch.items():
+            text = wait_for(f"the output of {name}", lambda: output(name), pause=0.3)
             yield text if text.startswith("failure") else text + observe_limits(pod)
-        for name in names:
-            request("DELETE", f"{PODS}/{name}?gracePeriodSeconds=0")
+        api.delete("pod", *batch, gracePeriodSeconds=0)
 
 
 def mount_views(mountinfo):
@@ -363,7 +335,7 @@ def process_view(raw):
     # Lowering it needs CAP_SYS_RESOURCE. A burstable container's depends on the host's memory.
     view["oom_score_adj"] = (
         "protected"
-        if score <= max(0, int(harness.text_of("/proc/self/oom_score_adj")))
+        if score <= max(0, int(text_of("/proc/self/oom_score_adj")))
         else "burstable"
         if 900 < score < 1000
         else str(score)
@@ -402,7 +374,7 @@ def parse_view(output, pod):
         if belongs_to_host(key, pod):
             del view[key]
     if pod["spec"].get("hostNetwork"):
-        hosts = harness.text_of("/etc/hosts").replace("\n", "|").replace("\t", " ")
+        hosts = text_of("/etc/hosts").replace("\n", "|").replace("\t", " ")
         view["content /etc/hosts"] = view["content /etc/hosts"].replace(hosts, "THE HOST'S|")
         view = {key: re.sub(rf"^{os.uname().nodename}(\|?)$", r"HOST\1", value) for key, value in view.items()}
     return view
@@ -426,7 +398,7 @@ def set_up_host(scratch):
     """Prepares what the node passes on to containers. Call in a mount namespace of the test, before the node starts."""
     (scratch / "tokens").write_text("admin,admin,admin,system:masters\n")
     (scratch / "resolv.conf").write_text("nameserver 192.0.2.2\nsearch host.test\noptions timeout:1\n")
-    subprocess.run(["mount", "--bind", scratch / "resolv.conf", "/etc/resolv.conf"], check=True)
+    run("mount", "--bind", scratch / "resolv.conf", "/etc/resolv.conf")
     keyctl(JOIN_SESSION_KEYRING, None)
     files = min(resource.getrlimit(resource.RLIMIT_NOFILE)[1], 1 << 20)  # LimitNOFILE of k3s' service
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))

@@ -1,18 +1,18 @@
-"""A node whose runtime is Debian's containerd, on a PrivateHost."""
+"""Debian's containerd as the runtime of a node, on a PrivateHost."""
 import contextlib
 import os
 import shutil
 import signal
 import subprocess
-import tempfile
 
 import debian
-import harness
-from harness import text_of, wait_for
-from image_lab import ImageLab
-from private_host import Cpuset, PrivateHost, mount_hierarchy
+import sandbox
+from common import run, wait_for
+from images import docker_archive
+from private_host import PrivateHost, complete_cgroup_mounts
 
 SOCKET = "/run/containerd/containerd.sock"
+CRI = ["--container-runtime-endpoint", SOCKET]
 CONFIG = """
 version = 2
 [plugins."io.containerd.grpc.v1.cri"]
@@ -25,26 +25,42 @@ runtime_type = "io.containerd.runc.v2"
 """
 
 
-class CriHost:
-    """Call it in the harness's namespaces."""
-
+class CriRuntime:
     def __init__(self):
-        subprocess.run(["mount", "--make-rprivate", "/"], check=True)
-        self.cpuset = Cpuset()
-        self.host = PrivateHost()
-        if self.cpuset.own:
-            mount_hierarchy("cpuset", "/sys/fs/cgroup/cpuset")
-        else:
-            mount_hierarchy("", "/sys/fs/cgroup")
-        tempfile.tempdir = "/var/lib"
-        shutil.copytree(debian.ROOT / "usr/lib/cni", "/opt/cni/bin", dirs_exist_ok=True, ignore=self.unused_plugins)
-        subprocess.run(["mount", "--make-rshared", "/run"], check=True)
+        """Turns the sandbox into a PrivateHost with CNI plugins."""
+        self.host, self.files = PrivateHost(), sandbox.directory()
+        sandbox.logs.append(self.files / "containerd.log")
+        complete_cgroup_mounts()
+        os.makedirs("/opt/cni/bin", exist_ok=True)
+        for name in "loopback", "ptp", "host-local":
+            shutil.copy(debian.ROOT / "usr/lib/cni" / name, "/opt/cni/bin")
+        run("mount", "--make-rshared", "/run")
 
-    @staticmethod
-    def unused_plugins(_, names):
-        return set(names) - {"loopback", "ptp", "host-local"}
+    def start(self, more_config=""):
+        (self.files / "config.toml").write_text(CONFIG + more_config)
+        with open(self.files / "containerd.log", "ab") as log:
+            self.process = subprocess.Popen(["containerd", "--config", self.files / "config.toml"], stderr=log)
+        wait_for("containerd", lambda: os.path.exists(SOCKET) and "Server:" in self.ctr("version", ok=False))
+        return self
 
-    def end_processes(self):
+    def kill(self, number=signal.SIGKILL):
+        self.process.send_signal(number)
+        self.process.wait()
+
+    def ctr(self, *args, ok=True):
+        return run("ctr", "--namespace", "k8s.io", *args, ok=ok).stdout
+
+    def import_images(self):
+        for name, command in ("busybox", ["sh"]), ("pause", ["sleep", "1000000"]):
+            docker_archive(self.files / f"{name}.tar", f"local/{name}:1", command)
+            self.ctr("images", "import", self.files / f"{name}.tar")
+        return self
+
+    def containers(self, pod, kind="sandbox"):
+        selector = f'labels."io.kubernetes.pod.name"=={pod},labels."io.cri-containerd.kind"=={kind}'
+        return self.ctr("containers", "ls", "-q", selector).split()
+
+    def end_all_processes(self):
         def none_left():
             left = self.host.processes()
             for pid in left:
@@ -52,43 +68,12 @@ class CriHost:
                     os.kill(pid, signal.SIGKILL)
             return not left
 
-        wait_for("the end of the node's processes", none_left)
-
-    def remove(self):
-        self.end_processes()
-        self.host.remove()
-        self.cpuset.remove()
+        wait_for("the end of the host's processes", none_left)
 
 
-class CriNode(ImageLab):
-    containerd = None
+def is_healthy(server):
+    return "Nothing needs attention" in server.skiff("status", ok=False).stdout
 
-    def start_containerd(self, more_config=""):
-        (self.data / "config.toml").write_text(CONFIG + more_config)
-        with open(self.data / "containerd.log", "ab") as log:
-            self.containerd = subprocess.Popen(["containerd", "--config", self.data / "config.toml"], stderr=log)
-        wait_for("containerd", lambda: os.path.exists(SOCKET) and self.ctr("version"))
 
-    def kill_containerd(self):
-        self.containerd.kill()
-        self.containerd.wait()
-
-    def ctr(self, *args):
-        return subprocess.run(["ctr", "--namespace", "k8s.io", *args], capture_output=True, text=True).stdout
-
-    def import_into_containerd(self):
-        for name, command in ("busybox", ["sh"]), ("pause", ["sleep", "1000000"]):
-            harness.docker_archive(self.data / f"{name}.tar", f"local/{name}:1", command)
-            self.ctr("images", "import", self.data / f"{name}.tar")
-
-    def container(self, name):
-        return self.get_pod(name)["status"]["containerStatuses"][0]
-
-    def shell(self, name, script, **options):
-        return self.kubectl("exec", "-i", name, "--", "sh", "-c", script, **{"stdin": "", **options})
-
-    def status(self):
-        return self.skiff_command("status", "--data-dir", str(self.data), ok=False).stdout
-
-    def tail(self, lines=15):
-        return super().tail(lines) + "\n" + "\n".join(text_of(self.data / "containerd.log").splitlines()[-5:])
+def reaches(api, pod, service):
+    return "hello" in api.sh(pod, f"busybox timeout 3 wget -qO- http://{service}", ok=False)

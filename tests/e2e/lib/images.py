@@ -10,7 +10,8 @@ import subprocess
 import tarfile
 
 import debian
-from common import http_get, wait_for
+import sandbox
+from common import http_get, run, wait_for
 
 APPLETS = "sh sleep echo cat httpd hostname wget true false env id ls tar stty seq wc test md5sum kill".split()
 
@@ -94,12 +95,33 @@ def docker_archive(path, name, command, entrypoint=None, layers=None, search="/b
             tar.addfile(info, io.BytesIO(data))
 
 
+def preload(node, name, command=("true",), layers=None):
+    """Writes an image that the node imports when it starts."""
+    (node.data / "preload").mkdir(exist_ok=True)
+    docker_archive(node.data / "preload/image.tar", name, command, layers=layers)
+
+
+def host_libraries():
+    """A layer with which the host's programs run, if its /usr is mounted."""
+    return layer(link("lib", "usr/lib"), link("lib64", "usr/lib64"))
+
+
+def build(context, name, *flags):
+    """Builds `context`/Containerfile with buildah, and returns the OCI archive."""
+    work = sandbox.directory()
+    storage = "--root", work / "root", "--runroot", work / "run", "--storage-driver=vfs"
+    target = f"oci-archive:{work}/built.tar:{name}"
+    # RUN mounts /sys, so it needs a mount namespace of its own.
+    run("unshare", "--mount", "buildah", *storage, "bud", "-q", "--isolation=chroot", *flags, "-t", target, context)
+    return work / "built.tar"
+
+
 class Registry:
     """Debian's docker-registry, on loopback or another address. With `closed`, it lets in only the user "ali" with the password
     "open sesame"."""
 
     def __init__(self, directory, port=5000, closed=False, host="127.0.0.1"):
-        self.host, self.port = host, port
+        self.directory, self.host, self.port = directory, host, port
         self.headers = {}
         config = pathlib.Path(directory) / "registry.yml"
         text = (
@@ -174,6 +196,10 @@ class Registry:
             "PUT", f"/v2/{repository}/manifests/{tag}", manifest, "application/vnd.docker.distribution.manifest.v2+json"
         )
         return digest(manifest.encode())
+
+    def lose_blob(self, data):
+        name = digest(data).removeprefix("sha256:")
+        (self.directory / "registry/docker/registry/v2/blobs/sha256" / name[:2] / name / "data").unlink()
 
     def stop(self):
         self.process.terminate()

@@ -3,6 +3,7 @@ import contextlib
 import hashlib
 import os
 import pathlib
+import shutil
 import signal
 
 import sandbox
@@ -88,3 +89,36 @@ def unmount_below(*directories):
     for line in reversed(text_of("/proc/mounts").splitlines()):
         if line.split()[1].startswith(tuple(map(str, directories))):
             sandbox.libc.umount2(line.split()[1].encode(), sandbox.MNT_DETACH)
+
+
+def reset_as_by_reboot(state):
+    """Removes what a reboot would of a node that does not run: its pods, mounts, cgroups and runtime directory."""
+    end_pods(state)
+    unmount_below(state)
+    remove_network_namespaces(state)
+    run("find", f"{sandbox.host_cgroups}/", "-type", "d", "-path", f"*/{group_name(state)}*", "-delete", ok=False)
+    shutil.rmtree(state)
+
+
+def mount_tmpfs(path, options="defaults"):
+    os.makedirs(path, exist_ok=True)
+    run("mount", "-t", "tmpfs", "-o", options, "tmpfs", path)
+
+
+def memory_of(pid, field):
+    """Returns a field of /proc/PID/status in bytes."""
+    return int(text_of(f"/proc/{pid}/status").split(f"{field}:")[1].split()[0]) << 10
+
+
+def traces_of_pods(node):
+    """Counts what the node's pods have on the machine."""
+    links = run(*node.prefix, "ip", "-o", "link").stdout
+    mounts = [line.split()[1] for line in text_of("/proc/mounts").splitlines()]
+    return {
+        "mounts": sum(mount.startswith((node.state, f"{node.data}/")) for mount in mounts),
+        "groups": pod_groups(node.state),
+        "links": links.count(": skf"),
+        "directories": len([*node.data.glob("kubelet/pods/*"), *node.data.glob("runtime/containers/*")]),
+        "sandboxes": len([*pathlib.Path(node.state).glob("sandboxes/*"), *network_namespaces(node.state)]),
+        "shims": len(node.shims()),
+    }

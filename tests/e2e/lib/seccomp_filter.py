@@ -3,8 +3,6 @@ import ctypes
 import errno
 import struct
 
-from harness import check
-
 LOAD, IF_EQUAL, IF_AT_LEAST, IF_BITS, RETURN = 0x20, 0x15, 0x35, 0x45, 0x06
 ALLOW, FAIL = 0x7FFF0000, 0x50000
 
@@ -17,3 +15,7 @@ def load_filter(*instructions):
 
 def hide_calls_after_linux_5_4():
     load_filter((LOAD, 0, 0, 0), (IF_AT_LEAST, 0, 1, 436), (RETURN, 0, 0, FAIL | errno.ENOSYS), (RETURN, 0, 0, ALLOW))
+
+
+def fail_call(number, error):
+    load_filter((LOAD, 0, 0, 0), (IF_EQUAL, 0, 1, number), (RETURN, 0, 0, FAIL | error), (RETURN, 0, 0, ALLOW))

@@ -4,150 +4,127 @@ import pathlib
 import re
 import shutil
 
-import debian
-import harness
-from harness import check
-from image_lab import ImageLab, entry, link, layer
-from node_network import sh
+import pytest
 
-harness.fetch_kubectl()
-if shutil.which("java") is None:
-    harness.skip("needs java")
-harness.enter_namespace()
-node = ImageLab()
-JAVA = os.path.realpath(shutil.which("java"))
-HOST_FILES = {path: {"hostPath": {"path": path}} for path in ("/usr", *map(str, pathlib.Path("/etc").glob("java*")))}
-LIMITS = {"limits": {"cpu": "900m", "memory": "400Mi"}}
-IMAGE = "java:1"
-V2 = open("/proc/self/cgroup").read().startswith("0::")
+import debian
+import sandbox
+from common import IN_VM, sh, text_of, wait_for
+from images import entry, host_libraries, layer
+from manifests import BUSYBOX, busybox_pod
+from node_state import process_with
+from nodes import Server
+from pods import PRIVILEGED, container_id, container_status, host_path, mounted, start_pods, wait_log, wait_output
+
 ALLOCATE = "busybox dd if=/dev/zero of=/dev/null bs=96M count=1 2>/dev/null"
 
 
-def v2_mounts_of_host():
-    return [line for line in open("/proc/1/mounts") if " /sys/fs/cgroup cgroup2 " in line]
-
-
-def start():
+@pytest.fixture(scope="module")
+def server():
+    """Also checks that skiff keeps the options of the host's cgroup v2 hierarchy, which each new mount of it replaces."""
     before = v2_mounts_of_host()
-    node.start()
-    node.wait_for_service_account()
-    assert v2_mounts_of_host() == before, f"skiff changed the options of {before}"
-    node.load(layer(link("lib", "usr/lib"), link("lib64", "usr/lib64")), name=IMAGE)
+    server = Server().start_node()
+    assert v2_mounts_of_host() == before
+    return server
 
 
-def check_jvm(**fields):
-    script = f"{JAVA} -Xshare:auto -XX:+PrintFlagsFinal -Xlog:os+container=trace -version"
-    output = node.run(IMAGE, script, HOST_FILES, resources=LIMITS, **fields)
-    heap = re.search(r" MaxHeapSize = (\d+)", output)
-    assert heap and int(heap[1]) <= 200 << 20, f"the JVM does not see its memory limit: {heap or output[:500]}"
-    assert re.search(r"active_processor_count: 1\b", output), f"the JVM does not see its CPU limit: {output[:500]}"
+def v2_mounts_of_host():
+    mounts = (sandbox.host_cgroups / "../../../proc/1/mounts").read_text()
+    return [line for line in mounts.splitlines() if " /sys/fs/cgroup cgroup2 " in line]
 
 
-def jvm():
-    check_jvm()
-
-
-def privileged_jvm():
-    check_jvm(securityContext={"privileged": True})
-
-
-def hierarchies():
-    """The container has a cgroup of its own in each v1 hierarchy that runc joins, and sees it."""
-    names = {line.split(":")[1] for line in open("/proc/self/cgroup")} - {""}
-    names = sorted(name for name in names if "=" not in name or name == "name=systemd")
-    if not names:
-        return node.expect("cpuset", IMAGE, "busybox grep -o cpuset /sys/fs/cgroup/cgroup.controllers")
-    script = "; ".join(
-        f"cat /sys/fs/cgroup/{name.removeprefix('name=')}/cgroup.procs | busybox grep -x 1" for name in names
+@pytest.mark.full
+@pytest.mark.parametrize("context", [{}, PRIVILEGED], ids=["ordinary", "privileged"])
+def test_jvm_sees_its_limits(server, context):
+    java = os.path.realpath(shutil.which("java") or pytest.skip("needs java"))
+    output = server.run_script(
+        server.load(host_libraries()),
+        f"{java} -Xshare:auto -XX:+PrintFlagsFinal -Xlog:os+container=trace -version",
+        {str(path): host_path(path) for path in ("/usr", *pathlib.Path("/etc").glob("java*"))},
+        resources={"limits": {"cpu": "900m", "memory": "400Mi"}},
+        securityContext=context,
     )
-    node.expect(" ".join("1" for _ in names), IMAGE, script)
+    assert re.search(r"active_processor_count: 1\b", output)
+    assert int(re.search(r" MaxHeapSize = (\d+)", output)[1]) <= 200 << 20
 
 
-def exec_after_an_upgrade():
-    """An older version did not put its containers into the cpuset hierarchy."""
-    node.create_pod("old", containers=[{"name": "main", "image": IMAGE, "command": ["sleep", "1000"]}])
-    node.wait_until_ready("old")
-    container = node.json("get", "pod", "old")["status"]["containerStatuses"][0]["containerID"].split("/")[-1]
-    node.stop()
-    mounts = [line.split() for line in open("/proc/mounts")]
-    for root in {m[1] for m in mounts if m[2] == "cgroup" and "cpuset" in m[3].split(",")}:
-        for group in pathlib.Path(root).glob(f"**/{harness.group_name(node.state)}/kubepods/*/pod*/{container}"):
-            for pid in (group / "cgroup.procs").read_text().split():
-                (group.parent / "cgroup.procs").write_text(pid)
-            group.rmdir()
-    node.start()
-    harness.wait_for("an exec", lambda: node.kubectl("exec", "old", "--", "echo", "in", ok=False).stdout == "in\n")
-    node.kubectl("delete", "pod", "old")
+def test_container_sees_its_cgroup_in_each_hierarchy_that_runc_joins(server):
+    names = {line.split(":")[1].replace("name=systemd", "systemd") for line in open("/proc/self/cgroup")}
+    if names := [name for name in names if name and "=" not in name]:
+        script = "; ".join(f"busybox grep -x 1 /sys/fs/cgroup/{name}/cgroup.procs" for name in names)
+        assert server.run_script(BUSYBOX, script).split() == ["1"] * len(names)
+    else:
+        assert server.run_script(BUSYBOX, "busybox grep -o cpuset /sys/fs/cgroup/cgroup.controllers") == "cpuset"
 
 
-def exec_with_child_cgroups():
+def test_exec_in_a_container_that_an_older_version_left_without_a_cpuset(server, api):
+    container = container_id(start_pods(api, busybox_pod("old", container={"command": ["sleep", "1001"]})))
+    pid = wait_for("its process", lambda: process_with("sleep", "1001"))
+    server.stop()
+    if cpuset := re.search(r":cpuset:/(.*)", text_of(f"/proc/{pid}/cgroup")):  # cgroup v1
+        group = sandbox.host_cgroups / "cpuset" / cpuset[1]
+        assert group.name == container
+        (group.parent / "cgroup.procs").write_text(str(pid))
+        group.rmdir()
+    server.start()
+    wait_output(api, "old", "echo in", "in\n")
+    api.delete("pod", "old")
+
+
+def test_exec_in_a_container_with_child_cgroups(api):
     """With cgroup v2, systemd and Docker make the container's own cgroup unable to hold processes."""
     nest = "mkdir init; echo 0 > init/cgroup.procs; echo +memory > cgroup.subtree_control"
-    script = f"own=$(cat /proc/1/cgroup); case $own in 0::*) cd /sys/fs/cgroup${{own#0::}}; {nest};; esac"
-    container = {"name": "main", "image": IMAGE, "command": ["sh", "-ec", f"{script}; echo done; exec sleep 1000"]}
-    node.create_pod("nested", containers=[{**container, "securityContext": {"privileged": True}}])
-    harness.wait_for("its cgroups", lambda: node.kubectl("logs", "nested", ok=False).stdout == "done\n")
-    node.kubectl("exec", "nested", "--", "busybox", "cmp", "/proc/1/cgroup", "/proc/self/cgroup")
-    node.kubectl("delete", "pod", "nested")
+    script = f"set -e; own=$(cat /proc/1/cgroup); case $own in 0::*) cd /sys/fs/cgroup${{own#0::}}; {nest};; esac"
+    start_pods(api, busybox_pod("nested", f"{script}; echo done; exec sleep 1000", {"securityContext": PRIVILEGED}))
+    wait_log(api, "nested", "done\n")
+    api.exec("nested", "busybox", "cmp", "/proc/1/cgroup", "/proc/self/cgroup")
+    api.delete("pod", "nested")
 
 
-def systemd_as_process_1():
+def test_systemd_runs_as_process_1(server, api):
     """As on containerd, its cgroup is mounted read-only. systemd starts without the capability that changed that."""
     unit = b"[Unit]\nDefaultDependencies=no\n[Service]\nExecStart=/bin/busybox httpd -f -p 8000 -h /www\n"
-    units = entry("units/default.target", b"[Unit]\nWants=web.service\n"), entry("units/web.service", unit)
-    image = node.load(layer(link("lib", "usr/lib"), link("lib64", "usr/lib64"), *units))
-    settings = "container=test SYSTEMD_UNIT_PATH=/units SYSTEMD_GENERATOR_PATH=/none"
-    paths = {"/usr": "/usr", "/systemd": str(debian.ROOT / "lib/systemd/systemd")}
-    sources = {path: {"hostPath": {"path": source}} for path, source in paths.items()}
+    units = layer(entry("units/default.target", b"[Unit]\nWants=web.service\n"), entry("units/web.service", unit))
+    script = """
+        for d in /sys/fs/cgroup /sys/fs/cgroup/systemd; do busybox mount -o remount,bind,rw "" $d; done
+        export container=test SYSTEMD_UNIT_PATH=/units SYSTEMD_GENERATOR_PATH=/none
+        exec /usr/bin/setpriv --bounding-set -sys_admin /systemd --log-target=console"""
+    sources = {"/usr": host_path("/usr"), "/systemd": host_path(debian.ROOT / "lib/systemd/systemd")}
     sources["/run"] = sources["/run/lock"] = {"emptyDir": {"medium": "Memory"}}
-    mounts = [{"name": f"v{i}", "mountPath": path, "readOnly": path in paths} for i, path in enumerate(sources)]
-    script = 'for d in /sys/fs/cgroup /sys/fs/cgroup/systemd; do busybox mount -o remount,bind,rw "" $d; done; '
-    script += f"export {settings}; exec /usr/bin/setpriv --bounding-set -sys_admin /systemd --log-target=console"
-    security = {"capabilities": {"add": ["SYS_ADMIN"]}, "appArmorProfile": {"type": "Unconfined"}}
-    container = {"image": image, "volumeMounts": mounts, "tty": True, "securityContext": security}
+    container = {
+        "image": server.load(host_libraries(), units),
+        "volumeMounts": [mounted(path, f"v{i}", readOnly="hostPath" in sources[path]) for i, path in enumerate(sources)],
+        "tty": True,
+        "securityContext": {"capabilities": {"add": ["SYS_ADMIN"]}, "appArmorProfile": {"type": "Unconfined"}},
+    }
     volumes = [{"name": f"v{i}", **source} for i, source in enumerate(sources.values())]
-    node.apply(harness.busybox_pod("systemd", script, container, volumes=volumes, restartPolicy="Never"))
+    api.create(busybox_pod("systemd", script, container, volumes=volumes, restartPolicy="Never"))
 
     def serves():
-        if node.get_pod("systemd")["status"]["phase"] == "Failed":
-            raise harness.Failure(node.kubectl("logs", "systemd").stdout)
-        fetch = ["busybox", "wget", "-qO-", "127.0.0.1:8000"]
-        return "hello" in node.kubectl("exec", "systemd", "--", *fetch, ok=False).stdout
+        assert api.get("pod", "systemd")["status"]["phase"] != "Failed", api.logs("systemd")
+        return "hello" in api.sh("systemd", "wget -qO- 127.0.0.1:8000", ok=False)
 
-    harness.wait_for("its service", serves, 60, 0.3)
-    node.kubectl("delete", "pod", "systemd")
+    wait_for("its service", serves)
+    api.delete("pod", "systemd")
 
 
-def a_child_exceeds_the_memory_limit():
+def test_child_that_exceeds_the_memory_limit_is_killed(api):
     """As upstream, the other processes of the container survive with cgroup v1 only. Swap does not help the child."""
-    if "SKIFF_E2E_VM" in os.environ:  # swap belongs to the whole machine
+    if IN_VM:  # swap belongs to the whole machine
         sh("modprobe zram && echo 512M > /sys/block/zram0/disksize && mkswap /dev/zram0 && swapon /dev/zram0")
-    container = {"image": IMAGE, "resources": {"limits": {"memory": "32Mi"}}}
-    node.apply(harness.busybox_pod("parent", f"{ALLOCATE}; sleep 1; exit 7", container, restartPolicy="Never"))
-    harness.wait_for("its end", lambda: node.get_pod("parent")["status"]["phase"] == "Failed", 120)
-    ended = node.get_pod("parent")["status"]["containerStatuses"][0]["state"]["terminated"]
-    assert (ended["reason"], ended["exitCode"]) == ("OOMKilled", 137 if V2 else 7), ended
+    container = {"resources": {"limits": {"memory": "32Mi"}}}
+    api.create(busybox_pod("parent", f"{ALLOCATE}; sleep 1; exit 7", container, restartPolicy="Never"))
+    ended = container_status(api.wait_phase("parent", "Failed"))["state"]["terminated"]
+    is_v2 = text_of("/proc/self/cgroup").startswith("0::")
+    assert (ended["reason"], ended["exitCode"]) == ("OOMKilled", 137 if is_v2 else 7)
 
 
-def reserved_resources_are_kept_from_pods():
-    memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGESIZE")
-    pids = min(int(harness.text_of(f"/proc/sys/kernel/{name}")) for name in ("pid_max", "threads-max"))
-    config = node.data / "kubelet.yaml"
-    node.flags += ["--kubelet-config", str(config)]
-
-    def restart(settings):
-        node.stop()
-        config.write_text(f"kind: KubeletConfiguration\n{settings}\n")
-        node.start()
-
+@pytest.mark.isolated
+def test_reserved_resources_are_kept_from_pods(server):
+    memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGESIZE") - (64 << 20)
+    pids = min(int(text_of(f"/proc/sys/kernel/{name}")) for name in ("pid_max", "threads-max")) - 20
     forks = "for i in $(busybox seq 30); do sleep 1000 & done; echo forked"
-    restart(f"kubeReserved: {{memory: '{memory - (64 << 20)}'}}\nsystemReserved: {{pid: '{pids - 20}'}}")
-    assert node.run(IMAGE, ALLOCATE).startswith("OOMKilled"), "a pod used reserved memory"
-    assert "can't fork" in node.run(IMAGE, forks), "a pod used reserved process IDs"
-    restart("")
-    node.expect("forked", IMAGE, f"{ALLOCATE} && {forks}")
-
-
-STEPS = [start, jvm, privileged_jvm, hierarchies, exec_after_an_upgrade, exec_with_child_cgroups]
-STEPS += [a_child_exceeds_the_memory_limit, reserved_resources_are_kept_from_pods, systemd_as_process_1]
-raise SystemExit(harness.run_steps("container_cgroups", STEPS, node))
+    server.restart(*server.kubelet_config(kubeReserved={"memory": str(memory)}, systemReserved={"pid": str(pids)}))
+    assert server.run_script(BUSYBOX, ALLOCATE).startswith("OOMKilled")
+    assert "can't fork" in server.run_script(BUSYBOX, forks)
+    server.restart(*server.kubelet_config())
+    assert server.run_script(BUSYBOX, f"{ALLOCATE} && {forks}") == "forked"

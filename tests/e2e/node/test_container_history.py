@@ -2,188 +2,114 @@
 import json
 import pathlib
 import shutil
-import subprocess
 
-import harness
-from harness import check, text_of, wait_for
-from image_lab import ImageLab
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-testbed = ImageLab()
-SHARED, STATIC = testbed.data / "shared", testbed.data / "static"
-VOLUMES = [{"name": "v", "hostPath": {"path": str(SHARED)}}]
+from common import text_of, wait_for
+from images import preload
+from manifests import BUSYBOX, busybox_pod
+from node_state import reset_as_by_reboot
+from nodes import Server
+from pods import container, container_status, host_path, log_of, mounted, pod_with, start_pods
+from pods import wait_container, wait_log, wait_restarted
 
 
-def counting(name, then):
+@pytest.fixture(scope="module")
+def server():
+    server = Server(name="node")
+    static = server.files / "static"
+    static.mkdir()
+    server.flags += server.kubelet_config(staticPodPath=str(static), containerLogMaxSize="100Ki", containerLogMaxFiles=3)
+    preload(server, BUSYBOX)
+    server.start()
+    wait_for("the image", lambda: "busybox" in server.skiff("image", "ls", ok=False).stdout)
+    return server
+
+
+def counting(name, then=""):
     """A container that prints the number of its run."""
-    return {
-        "name": name,
-        "image": "busybox:1",
-        "volumeMounts": [{"name": "v", "mountPath": "/v"}],
-        "command": ["sh", "-c", f"echo >> /v/{name}; wc -l < /v/{name}; {then}"],
-    }
+    return container(name, f"echo >> /v/{name}; wc -l < /v/{name}; {then}", volumeMounts=[mounted()])
 
 
-def runs(name):
-    return len(text_of(SHARED / name))
+def counting_pod(name, directory, then="", **spec):
+    return pod_with(name, host_path(directory, type="Directory"), container=counting(name, then), **spec)
 
 
-def statuses(pod):
-    return {s["name"]: s for s in testbed.get_pod(pod)["status"].get("containerStatuses", [])}
+def reboot(server):
+    server.kill()
+    reset_as_by_reboot(server.state)
+    server.start()
 
 
-def logs(pod, container, *flags):
-    return testbed.kubectl("logs", pod, "-c", container, *flags, ok=False).stdout.strip()
+def test_history_survives_reboots(server, api, tmp_path):
+    def runs(*names):
+        return [len(text_of(tmp_path / name)) for name in names]
 
-
-def static_pod():
-    return next((name for name in testbed.kubectl("get", "pods", "-o", "name").stdout.split() if "static" in name), "")[
-        4:
-    ]
-
-
-def reboot():
-    testbed.kill()
-    harness.end_pods(testbed.state)
-    harness.remove_network_namespaces(testbed.state)
-    for line in reversed(open("/proc/mounts").readlines()):
-        if line.split()[1].startswith(testbed.state):
-            subprocess.run(["umount", "-l", line.split()[1]])
-    shutil.rmtree(testbed.state)
-    testbed.start()
-
-
-def start():
-    SHARED.mkdir()
-    STATIC.mkdir()
-    config = testbed.data / "kubelet.yaml"
-    config.write_text(
-        json.dumps(
-            {
-                "apiVersion": "kubelet.config.k8s.io/v1beta1",
-                "kind": "KubeletConfiguration",
-                "staticPodPath": str(STATIC),
-                "containerLogMaxSize": "100Ki",
-                "containerLogMaxFiles": 3,
-            }
-        )
+    static = counting_pod("static", tmp_path, "sleep 1000", metadata={"namespace": api.namespace})
+    (server.files / "static/pod.json").write_text(json.dumps(static))
+    containers = [counting("done"), counting("busy", "until test -e /v/end; do sleep 0.2; done")]
+    api.create(
+        counting_pod("job", tmp_path, restartPolicy="OnFailure", initContainers=[counting("init")], containers=containers),
+        counting_pod("once", tmp_path, restartPolicy="Never"),
     )
-    (testbed.data / "preload").mkdir()
-    harness.docker_archive(testbed.data / "preload/busybox.tar", "busybox:1", ["true"])
-    testbed.flags += ["--kubelet-config", str(config)]
-    testbed.start()
-    testbed.wait_for_service_account()
-    wait_for("the image", lambda: "busybox" in testbed.image("ls", ok=False).stdout)
-    (STATIC / "pod.json").write_text(
-        json.dumps(
-            {
-                "apiVersion": "v1",
-                "kind": "Pod",
-                "metadata": {"name": "static"},
-                "spec": {"volumes": VOLUMES, "containers": [counting("static", "sleep 1000")]},
-            }
-        )
-    )
-    testbed.create_pod(
-        "job",
-        restartPolicy="OnFailure",
-        volumes=VOLUMES,
-        initContainers=[counting("init", "")],
-        containers=[counting("done", ""), counting("busy", "until test -e /v/end; do sleep 0.2; done")],
-    )
-    testbed.create_pod("finished", restartPolicy="Never", volumes=VOLUMES, containers=[counting("once", "")])
-    wait_for("the completed container", lambda: "terminated" in statuses("job").get("done", {}).get("state", {}))
-    wait_for("the finished pod", lambda: testbed.get_pod("finished")["status"]["phase"] == "Succeeded")
-    wait_for(
-        "the static pod",
-        lambda: static_pod() and "running" in statuses(static_pod()).get("static", {}).get("state", {}),
-        60,
-    )
+    wait_container(api, "job", lambda status: status["state"]["terminated"], "done")
+    api.wait_phase("once", "Succeeded")
+    running = {"job": "busy", "static-node": "static"}
+    for pod, name in running.items():
+        wait_restarted(api, pod, 0, name)
+        wait_log(api, pod, "1\n", container=name)
+    for count in 1, 2:
+        reboot(server)
+        for pod, name in running.items():
+            assert wait_restarted(api, pod, count, name)["lastState"]["terminated"]["exitCode"] == 137
+            wait_log(api, pod, f"{count + 1}\n", container=name)
+            assert api.logs(pod, container=name, previous=True) == f"{count}\n"
+        assert runs("init", "done", "once") == [count + 1, 1, 1]
+        assert api.logs("job", container="done") == api.logs("once") == "1\n"
+    server.kill()  # now the pod has a sandbox, which has no record of the completed container
+    server.start()
+    (tmp_path / "end").touch()
+    assert container_status(api.wait_phase("job", "Succeeded"), "done")["restartCount"] == 0
+    assert runs("done", "busy") == [1, 3]
+    (server.files / "static/pod.json").unlink()
 
 
-def reboots():
-    for count in (1, 2):
-        reboot()
-        for pod, name in (("job", "busy"), (static_pod(), "static")):
-            wait_for(
-                f"restart {count} of {name}",
-                lambda: (s := statuses(pod)[name])["restartCount"] == count and "running" in s["state"],
-                60,
-            )
-            wait_for("the current log", lambda: logs(pod, name) == str(count + 1))
-            assert logs(pod, name, "-p") == str(count), f"{name}: the previous log is {logs(pod, name, '-p')!r}"
-            assert statuses(pod)[name]["lastState"]["terminated"]["exitCode"] == 137, f"{name}: {statuses(pod)[name]}"
-        assert (runs("init"), runs("done"), runs("once")) == (count + 1, 1, 1), "wrong numbers of runs"
-        assert logs("job", "done") == logs("finished", "once") == "1", "the log of a completed container is gone"
-    testbed.kill()  # now the pod has a sandbox, which has no record of the completed container
-    testbed.start()
-    (SHARED / "end").touch()
-    wait_for("the job's end", lambda: testbed.get_pod("job")["status"]["phase"] == "Succeeded")
-    assert (runs("done"), runs("busy"), statuses("job")["done"]["restartCount"]) == (1, 3, 0), "a container ran again"
+def test_end_of_a_pod_is_synced_once(server, api, tmp_path):
+    with server.traced("-y", "--trace=fsync,fdatasync") as trace:
+        uid = api.create(counting_pod("short", tmp_path, restartPolicy="Never"))["metadata"]["uid"]
+        wait_for("the terminal state", (server.data / "kubelet/terminated" / uid).exists)
+    assert len([line for line in text_of(trace).splitlines() if uid in line]) == 1
 
 
-def the_end_of_a_pod_is_synced_once():
-    with testbed.traced("-y", "--trace=fsync,fdatasync") as trace:
-        testbed.create_pod("short", restartPolicy="Never", volumes=VOLUMES, containers=[counting("short", "")])
-        uid = testbed.get_pod("short")["metadata"]["uid"]
-        wait_for("the terminal state", (testbed.data / "kubelet/terminated" / uid).exists, 60)
-    syncs = [line for line in text_of(trace).splitlines() if uid in line]
-    assert len(syncs) == 1, f"the syncs of the pod's files: {syncs}"
+def test_previous_log_during_a_back_off_is_that_of_the_last_run(api, tmp_path):
+    api.create(counting_pod("crash", tmp_path, "exit 1"))
+    wait_container(api, "crash", lambda status: status["state"]["waiting"]["reason"] == "CrashLoopBackOff")
+    wait_for("the log", lambda: log_of(api, "crash", previous=True) == f"{len(text_of(tmp_path / 'crash'))}\n")
 
 
-def previous_log_during_back_off():
-    testbed.create_pod("crash", volumes=VOLUMES, containers=[counting("crash", "exit 1")])
-    wait_for("the back-off", lambda: "CrashLoopBackOff" in json.dumps(statuses("crash")))
-    wait_for("the log of the last run", lambda: logs("crash", "crash", "-p") == str(runs("crash")))
-    testbed.kubectl("delete", "pod", "crash", "--wait=false")
+def test_address_has_one_owner_after_a_reboot(server, api, tmp_path):
+    api.create(busybox_pod("finished", "true", restartPolicy="Never"), counting_pod("stuck", tmp_path, "sleep 1000"))
+    api.wait_phase("finished", "Succeeded")
+    api.wait("pod", "stuck", lambda pod: pod["status"]["podIP"])
+    wait_log(api, "stuck", "1\n")
+    shutil.rmtree(tmp_path)  # so that it gets no new sandbox
+    reboot(server)
+    api.wait("pod", "stuck", lambda pod: not pod["status"].get("podIP"))
+    with pytest.raises(AssertionError, match="has ended"):
+        api.get("pod", "finished", subresource="proxy/")
 
 
-def an_address_has_one_owner():
-    def address(pod):
-        return testbed.get_pod(pod)["status"].get("podIP")
-
-    disk = testbed.data / "disk"
-    disk.mkdir()
-    volumes = [{"name": "v", "hostPath": {"path": str(disk), "type": "Directory"}}]
-    testbed.create_pod("stuck", volumes=volumes, containers=[counting("stuck", "sleep 1000")])
-    wait_for("an address", lambda: address("stuck") and logs("stuck", "stuck"))
-    shutil.rmtree(disk)
-    reboot()
-    wait_for("a pod without a sandbox to lose its address", lambda: not address("stuck"))
-    proxied = testbed.kubectl("get", "--raw", "/api/v1/namespaces/default/pods/finished/proxy/", ok=False)
-    assert "has ended" in proxied.stderr, f"the address of a finished pod is used: {proxied.stderr}"
+def test_stopped_node_keeps_the_images_of_its_containers(server, api):
+    start_pods(api, busybox_pod("user"))
+    server.kill()
+    assert "used by a container" in server.skiff("image", "rm", BUSYBOX, ok=False).stderr
+    server.start()
 
 
-def a_stopped_node_keeps_the_images_of_its_containers():
-    testbed.kill()
-    removal = testbed.image("rm", "busybox:1", ok=False)
-    testbed.start()
-    assert "used by a container" in removal.stderr, f"the image was removed: {removal.stderr}"
-
-
-def flood():
-    testbed.create_pod(
-        "flood", restartPolicy="Never", containers=[{"name": "c", "image": "busybox:1", "command": ["seq", "200000"]}]
-    )
-    wait_for("the flood's end", lambda: testbed.get_pod("flood")["status"]["phase"] == "Succeeded", 60)
-    name = "default_flood_" + testbed.get_pod("flood")["metadata"]["uid"]
-    directory = next(
-        path / name for path in (testbed.data / "logs", pathlib.Path("/var/log/pods")) if (path / name).exists()
-    )
-    sizes = [path.stat().st_size for path in directory.glob("c/*")]
-    assert len(sizes) == 3 and max(sizes) <= 100 * 1024, f"log files of {sizes} bytes"
-    numbers = list(map(int, logs("flood", "c").split()))
-    assert numbers == list(range(numbers[0], 200001)), "the kept lines are not the last ones, in order"
-
-
-STEPS = [
-    start,
-    reboots,
-    the_end_of_a_pod_is_synced_once,
-    previous_log_during_back_off,
-    flood,
-    a_stopped_node_keeps_the_images_of_its_containers,
-    an_address_has_one_owner,
-]
-raise SystemExit(harness.run_steps("container_history", STEPS, testbed))
+def test_flood_leaves_the_last_lines_within_the_limits(api):
+    api.create(busybox_pod("flood", "seq 200000", restartPolicy="Never"))
+    uid = api.wait_phase("flood", "Succeeded")["metadata"]["uid"]
+    sizes = [path.stat().st_size for path in pathlib.Path("/var/log/pods").glob(f"{api.namespace}_flood_{uid}/box/*")]
+    assert len(sizes) == 3 and max(sizes) <= 100 * 1024
+    numbers = list(map(int, api.logs("flood").split()))
+    assert numbers == list(range(numbers[0], 200001))

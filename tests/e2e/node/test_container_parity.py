@@ -1,30 +1,26 @@
 """Containers of random pods see what they saw under a kubelet with containerd and runc.
 
-The optional argument is another recording of tests/upstream/container_diff.py."""
-import sys
+--views=FILE names another recording of tests/upstream/container_diff.py."""
+import pytest
 
-import container_differences
-import harness
-from image_lab import ImageLab
-
-harness.fetch_kubectl()
-harness.enter_namespace()
-node = ImageLab()
+from common import USER_NAMESPACES
+from container_differences import check_views, start_server
 
 
-def start():
-    container_differences.start(node)
+@pytest.fixture(scope="module")
+def server():
+    return start_server()
 
 
-def supported(cases):
-    if harness.USER_NAMESPACES:
-        return cases
-    harness.skip_case("hostUsers needs Linux 6.3")
-    return [(pod, view) for pod, view in cases if "hostUsers" not in pod["spec"]]
+@pytest.mark.parametrize(
+    "part", [pytest.param(slice(4), id="first"), pytest.param(slice(4, None), id="others", marks=pytest.mark.full)]
+)
+@pytest.mark.parametrize("own_users", [False, True], ids=["host-users", "user-namespace"])
+def test_containers_see_the_same(server, pytestconfig, own_users, part):
+    def select(cases):
+        selected = [(pod, view) for pod, view in cases if ("hostUsers" in pod["spec"]) == own_users][part]
+        return selected or pytest.skip("the recording has no such pods")
 
-
-def same_views():
-    container_differences.check_views(node, sys.argv[1] if sys.argv[1:] else container_differences.SAMPLE, supported)
-
-
-raise SystemExit(harness.run_steps("container_parity", [start, same_views], node))
+    if own_users and not USER_NAMESPACES:
+        pytest.skip("hostUsers needs Linux 6.3")
+    check_views(select, pytestconfig.option.views)

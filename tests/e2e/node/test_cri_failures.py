@@ -1,165 +1,143 @@
-"""A node on Debian's containerd while containerd, a shim or a CNI plugin fails. Arguments select steps."""
-import json
+"""A node on Debian's containerd while containerd, a shim or a CNI plugin fails."""
 import os
 import pathlib
 import signal
 import subprocess
-import sys
 
-import harness
-from cri_node import SOCKET, CriHost, CriNode
-from harness import busybox_pod, check, text_of, wait_for
-from node_network import sh
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-host = CriHost()
-IMAGE, SHARED, LOOPBACK = "local/busybox:1", pathlib.Path("/var/lib/shared"), pathlib.Path("/opt/cni/bin/loopback")
+from common import sh, text_of, wait_for
+from cri_node import CRI, CriRuntime
+from manifests import BUSYBOX, busybox_pod
+from nodes import Server
+from pods import container, container_status, events_of, host_path, pod_statistics, pod_with, start_pods, wait_log
+from pods import write_script
 
-
-class Node(CriNode):
-    def remove(self):
-        host.remove()
+pytestmark = pytest.mark.full
+LOOPBACK = pathlib.Path("/opt/cni/bin/loopback")
+PROBE = {"timeoutSeconds": 1000, "periodSeconds": 1, "failureThreshold": 1}
 
 
-node = Node(flags=["--container-runtime-endpoint", SOCKET, "--node-name", "node"])
+@pytest.fixture(scope="module")
+def containerd():
+    return CriRuntime().start().import_images()
 
 
-def create(name, script="exec sleep 1000", container=None, **spec):
-    container = {"volumeMounts": [{"name": "v", "mountPath": "/v"}], **(container or {})}
-    node.apply(busybox_pod(name, script, container, volumes=[{"name": "v", "hostPath": {"path": str(SHARED)}}], **spec))
+@pytest.fixture(scope="module")
+def server(containerd):
+    return Server(*CRI, name="node").start()
 
 
-def sandboxes(name):
-    selector = f'labels."io.kubernetes.pod.name"=={name},labels."io.cri-containerd.kind"==sandbox'
-    return node.ctr("containers", "ls", "-q", selector).split()
+@pytest.fixture(scope="module")
+def api(server):
+    """It has the pod "plain". Tests delete their other pods."""
+    server.api.wait("serviceaccount", "default")
+    start_pods(server.api, busybox_pod("plain", initContainers=[container("init", "true")]))
+    return server.api
 
 
-def events(name):
-    return node.kubectl("get", "events", f"--field-selector=involvedObject.name={name}").stdout
+def test_privileged_debug_container_runs(server, api):
+    server.kubectl("debug", "plain", f"--image={BUSYBOX}", "--profile=sysadmin", "-c", "debug", "--", "echo", "ran")
+    wait_log(api, "plain", "ran\n", container="debug")
 
 
-def start():
-    SHARED.mkdir()
-    node.start_containerd()
-    node.import_into_containerd()
-    node.start()
-    node.wait_for_service_account()
-    create("plain", initContainers=[{"name": "init", "image": IMAGE, "command": ["true"]}])
-    node.wait_until_ready("plain")
-
-
-def a_privileged_debug_container():
-    node.kubectl("debug", "plain", f"--image={IMAGE}", "--profile=sysadmin", "-c", "debug", "--", "echo", "ran")
-    wait_for("its output", lambda: node.kubectl("logs", "plain", "-c", "debug", ok=False).stdout == "ran\n")
-
-
-def termination_outlasts_an_outage():
+def test_termination_outlasts_an_outage(api, containerd, tmp_path):
     """One pod is deleted before containerd stops, and one afterwards."""
     script = "trap 'echo >/v/{0}-term' TERM; echo >/v/{0}; until [ -e /v/end ]; do sleep .2; done; echo >/v/{0}-end"
     hook = {"lifecycle": {"preStop": {"exec": {"command": ["true"]}}}}
     names = "before", "during"
     for name in names:
-        create(name, script.format(name), hook, terminationGracePeriodSeconds=1000)
+        start_pods(api, pod_with(name, host_path(tmp_path), script.format(name), hook, terminationGracePeriodSeconds=1000))
+        wait_for("the signal handler", (tmp_path / name).exists)
+    api.delete("pod", "before", wait=False)
+    wait_for("SIGTERM", (tmp_path / "before-term").exists)
+    containerd.kill()
+    api.delete("pod", "during", wait=False)
     for name in names:
-        node.wait_until_ready(name)
-        wait_for("the signal handler", (SHARED / name).exists)
-    node.kubectl("delete", "pod", "before", "--wait=false")
-    wait_for("SIGTERM", (SHARED / "before-term").exists)
-    node.kill_containerd()
-    node.kubectl("delete", "pod", "during", "--wait=false")
-    wait_for("the failures", lambda: all("FailedKillPod" in events(name) for name in names))
-    node.start_containerd()
-    wait_for("SIGTERM after the outage", (SHARED / "during-term").exists)
-    (SHARED / "end").touch()
-    wait_for("clean exits", lambda: all((SHARED / f"{name}-end").exists() for name in names))
-    wait_for("the removal", lambda: not any(map(sandboxes, names)))
+        api.wait_event(name, "FailedKillPod")
+    containerd.start()
+    wait_for("SIGTERM after the outage", (tmp_path / "during-term").exists)
+    (tmp_path / "end").touch()
+    for name in names:
+        wait_for("a clean exit", (tmp_path / f"{name}-end").exists)
+        wait_for("the removal", lambda: not containerd.containers(name))
 
 
-def an_interrupted_probe_does_not_count():
-    command = ["sh", "-c", "echo >>/v/probes; exec sleep 1000"]
-    probe = {"exec": {"command": command}, "timeoutSeconds": 1000, "periodSeconds": 1, "failureThreshold": 1}
-    create("probed", container={"livenessProbe": probe})
-    wait_for("the probe", (SHARED / "probes").exists)
-    node.containerd.terminate()
-    node.containerd.wait()
-    node.start_containerd()
-    wait_for("the next probe", lambda: len(text_of(SHARED / "probes")) > 1)
-    assert "Killing" not in events("probed")
-    create("errored", container={"livenessProbe": {**probe, "exec": {"command": ["absent"]}}})
-    wait_for("the probe's error", lambda: "probe errored" in events("errored"))
-    assert node.container("errored")["restartCount"] == 0, "an error of the runtime counted as a failure"
-    node.kubectl("delete", "pods", "errored", "probed")
+def test_interrupted_probe_does_not_count(api, containerd, tmp_path):
+    probe = {**PROBE, "exec": {"command": ["sh", "-c", "echo >>/v/probes; exec sleep 1000"]}}
+    api.create(pod_with("probed", host_path(tmp_path), container={"livenessProbe": probe}))
+    wait_for("the probe", (tmp_path / "probes").exists)
+    containerd.kill(signal.SIGTERM)
+    containerd.start()
+    wait_for("the next probe", lambda: len(text_of(tmp_path / "probes")) > 1)
+    assert "Killing" not in events_of(api, "probed")
+    api.delete("pod", "probed")
 
 
-def a_half_created_sandbox_is_removed():
-    LOOPBACK.rename("/opt/loopback")
-    LOOPBACK.write_text(
-        f"#!/bin/sh\n[ $CNI_COMMAND = ADD ] || exec /opt/loopback\necho >{SHARED}/called\nexec sleep 1000\n"
-    )
-    LOOPBACK.chmod(0o755)
-    create("half")
-    wait_for("the CNI call", (SHARED / "called").exists)
-    node.kill_containerd()
-    os.rename("/opt/loopback", LOOPBACK)
-    node.kubectl("delete", "pod", "half")
-    node.start_containerd()
-    wait_for("the removal", lambda: not sandboxes("half") and sh("ip -o link show type veth").count("\n") == 1)
+def test_probe_that_the_runtime_cannot_start_does_not_count(api):
+    start_pods(api, busybox_pod("errored", container={"livenessProbe": {**PROBE, "exec": {"command": ["absent"]}}}))
+    api.wait_event("errored", text="probe errored")
+    api.exec("errored", "sleep", "1")  # a restart would end it
+    assert container_status(api.get("pod", "errored"))["restartCount"] == 0
+    api.delete("pod", "errored")
 
 
-def a_lost_process_ends_with_its_pod():
+def test_half_created_sandbox_is_removed(api, containerd, tmp_path):
+    def has_one_link():
+        return sh("ip -o link show type veth").count("\n") == 1
+
+    wait_for("the removal of earlier pods", has_one_link)
+    real = LOOPBACK.rename("/opt/loopback")
+    write_script(LOOPBACK, f"[ $CNI_COMMAND = ADD ] || exec {real}; echo >{tmp_path}/called; exec sleep 1000")
+    api.create(busybox_pod("half"))
+    wait_for("the CNI call", (tmp_path / "called").exists)
+    containerd.kill()
+    real.rename(LOOPBACK)
+    api.delete("pod", "half")
+    containerd.start()
+    wait_for("the removal", lambda: not containerd.containers("half") and has_one_link())
+
+
+def test_lost_process_ends_with_its_pod(api):
     """containerd leaves such a process if it is killed while it starts a sandbox."""
-    create("lost")
-    node.wait_until_ready("lost")
-    groups = list(pathlib.Path("/sys/fs/cgroup").glob(f"**/pod{node.get_pod('lost')['metadata']['uid']}"))
-    process = subprocess.Popen(["sleep", "1000"])
+    uid = start_pods(api, busybox_pod("lost"))["metadata"]["uid"]
+    found = sh(f"find /sys/fs/cgroup -name pod{uid} || true")  # others may disappear meanwhile
+    groups, process = list(map(pathlib.Path, found.split())), subprocess.Popen(["sleep", "1000"])
     for group in groups:
         if "cpuset" not in group.parts:
             (group / "lost").mkdir(exist_ok=True)
             (group / "lost/cgroup.procs").write_text(str(process.pid))
-    node.kubectl("delete", "pod", "lost")
+    api.delete("pod", "lost")
     wait_for("its end", lambda: process.poll() and not any(group.exists() for group in groups))
 
 
-def statistics_despite_a_hung_shim():
-    (sandbox,) = sandboxes("plain")
-    shim = next(pid for pid, args in host.host.processes().items() if "shim" in args and sandbox in args)
+def test_statistics_are_served_despite_a_hung_shim(api, containerd):
+    (sandbox,) = containerd.containers("plain")
+    shim = next(pid for pid, args in containerd.host.processes().items() if "shim" in args and sandbox in args)
     os.kill(shim, signal.SIGSTOP)
-    summary = json.loads(node.kubectl("get", "--raw", "/api/v1/nodes/node/proxy/stats/summary", seconds=60).stdout)
+    pod = pod_statistics(api)["plain"]
     os.kill(shim, signal.SIGCONT)
-    pod = next(pod for pod in summary["pods"] if pod["podRef"]["name"] == "plain")
-    assert pod["containers"][0]["memory"]["workingSetBytes"] > 0 and pod["network"]["name"] == "eth0", pod
+    assert pod["containers"][0]["memory"]["workingSetBytes"] > 0 and pod["network"]["name"] == "eth0"
 
 
-def a_removed_init_container_stays_completed():
-    (before,) = node.get_pod("plain")["status"]["initContainerStatuses"]
-    node.kill()
-    node.ctr("containers", "rm", before["containerID"].split("//")[1])
-    node.kill_containerd()
-    node.start_containerd()
-    node.start()
-    pod = node.json("patch", "pod", "plain", "-p", '{"spec": {"activeDeadlineSeconds": 100000}}')
-    generation = pod["metadata"]["generation"]
-    wait_for("a new status", lambda: node.get_pod("plain")["status"]["observedGeneration"] == generation)
-    (after,) = node.get_pod("plain")["status"]["initContainerStatuses"]
-    assert after == before, f"{before} became {after}"
+def test_removed_init_container_stays_completed(server, api, containerd):
+    (before,) = api.get("pod", "plain")["status"]["initContainerStatuses"]
+    server.kill()
+    containerd.ctr("containers", "rm", before["containerID"].split("//")[1])
+    containerd.kill()
+    containerd.start()
+    server.start()
+    generation = api.patch("pod", "plain", {"spec": {"activeDeadlineSeconds": 100000}})["metadata"]["generation"]
+    pod = api.wait("pod", "plain", lambda pod: pod["status"]["observedGeneration"] == generation)
+    assert pod["status"]["initContainerStatuses"] == [before]
 
 
-def check_names_another_plugin_directory():
+@pytest.mark.isolated
+def test_check_names_another_plugin_directory(server, api, containerd):
     """Debian configures /usr/lib/cni."""
     sh(f"mkdir /opt/other && cp {LOOPBACK} /opt/other")
-    node.kill_containerd()
-    node.start_containerd('[plugins."io.containerd.grpc.v1.cri".cni]\nbin_dir = "/opt/other"\n')
-    command = "check", "--data-dir", str(node.data)
-    wait_for("the advice", lambda: "--cni-bin-dir /opt/other" in node.skiff_command(*command, ok=False).stdout, 30, 1)
-    node.stop()
-    node.flags += ["--cni-bin-dir", "/opt/other"]
-    node.start()
-    node.expect("ran", IMAGE, "echo ran")
-
-
-STEPS = [a_privileged_debug_container, termination_outlasts_an_outage, an_interrupted_probe_does_not_count]
-STEPS += [a_half_created_sandbox_is_removed, a_lost_process_ends_with_its_pod, statistics_despite_a_hung_shim]
-STEPS += [a_removed_init_container_stays_completed, check_names_another_plugin_directory]
-selected = [step for step in STEPS if step.__name__ in sys.argv] or STEPS
-sys.exit(harness.run_steps("cri_failures", [start, *selected], node))
+    containerd.kill()
+    containerd.start('[plugins."io.containerd.grpc.v1.cri".cni]\nbin_dir = "/opt/other"\n')
+    wait_for("the advice", lambda: "--cni-bin-dir /opt/other" in server.skiff("check", ok=False).stdout, pause=1)
+    server.restart("--cni-bin-dir", "/opt/other")
+    assert server.run_script(BUSYBOX, "echo ran") == "ran"

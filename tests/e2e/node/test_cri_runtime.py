@@ -1,312 +1,295 @@
 """A node with --container-runtime-endpoint, on Debian's containerd and runc."""
-import json
 import os
 import pathlib
 import re
 import subprocess
-import sys
-import threading
+import time
 
-import harness
-from cri_node import SOCKET, CriHost, CriNode
-from harness import busybox_pod, check, text_of, wait_for
-from image_lab import process_with
-from node_network import sh
+import pytest
+
+import sandbox
+import tools
+from api import is_ready
+from common import http_get, on_terminal, sh, text_of, wait_equal, wait_for
+from cri_node import SOCKET, CriRuntime, is_healthy, reaches
+from images import Registry, busybox_rootfs, layer_of
+from manifests import BUSYBOX, busybox_pod, manifest, network_policy, service
+from node_state import mount_tmpfs, process_with
+from nodes import Server
+from pods import EMPTY_DIR, KUBELET, PRIVILEGED, container_id, container_status, host_path, mounted, pod_statistics
+from pods import pod_with, pull_secret, resize, runtime_class, start_pods, wait_container, wait_evicted, wait_log
 from seccomp_filter import hide_calls_after_linux_5_4
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-host = CriHost()
-IMAGE, IMAGE_DISK = "local/busybox:1", "/var/lib/containerd"
-KUBELET = """
-kind: KubeletConfiguration
-containerLogMaxSize: 16Ki
-evictionHard: {imagefs.available: 20Mi}
-"""
-UNIQUE = ["sleep", f"{os.getpid()}000"]
+IMAGE_DISK, CGROUPS = pathlib.Path("/var/lib/containerd"), pathlib.Path("/sys/fs/cgroup")
+PRIVATE = "127.0.0.1:5000/private:1"
+WEB_PROCESS = "/bin/sleep", "100000"
+WEB = {
+    "resources": {"limits": {"memory": "64Mi", "cpu": "500m"}},
+    "readinessProbe": {"httpGet": {"port": 8080}, "periodSeconds": 1, "timeoutSeconds": 30},
+    "livenessProbe": {"exec": {"command": ["true"]}, "periodSeconds": 3, "failureThreshold": 1, "timeoutSeconds": 30},
+}
 
 
-class Node(CriNode):
-    registry = None
-
-    def remove(self):
-        host.remove()
-
-
-node = Node()
+@pytest.fixture(scope="module")
+def containerd():
+    containerd = CriRuntime()
+    mount_tmpfs(IMAGE_DISK, "size=100M")
+    return containerd.start().import_images()
 
 
-def start():
-    """The node has pods in the built-in runtime before it changes to containerd."""
-    sh(f"mkdir {IMAGE_DISK} && mount -t tmpfs -o size=100M tmpfs {IMAGE_DISK}")
-    (node.data / "kubelet.yaml").write_text(KUBELET)
-    node.flags += ["--kubelet-config", str(node.data / "kubelet.yaml")]
-    node.start_containerd()
-    node.start()
-    node.wait_for_service_account()
-    node.import_busybox()
-    web = busybox_pod(
-        "web",
-        f"httpd -p 8080 -h /www; echo started; exec {' '.join(UNIQUE)}",
-        {
-            "resources": {"limits": {"memory": "64Mi", "cpu": "500m"}},
-            "readinessProbe": {"httpGet": {"port": 8080}, "periodSeconds": 1, "timeoutSeconds": 30},
-            "livenessProbe": {"exec": {"command": ["true"]}, "periodSeconds": 1, "timeoutSeconds": 30},
-        },
-    )
-    web["metadata"]["labels"] = {"app": "web"}
-    node.apply(web)
-    node.kubectl("expose", "pod", "web", "--port=80", "--target-port=8080")
-    node.wait_until_ready("web")
-    built_in = process_with(*UNIQUE)
-    node.import_into_containerd()
-    node.stop()
-    node.flags += ["--container-runtime-endpoint", f"unix://{SOCKET}"]
-    node.start()
-    wait_for("the container in containerd", lambda: node.container("web")["containerID"].startswith("containerd://"))
-    node.wait_until_ready("web")
-    assert not text_of(f"/proc/{built_in}/cmdline") and not node.shims(), "the built-in runtime's pod still runs"
-    assert node.container("web")["containerID"].split("//")[1] in node.ctr("tasks", "ls"), "containerd lacks the task"
-    version = node.json("get", "nodes")["items"][0]["status"]["nodeInfo"]["containerRuntimeVersion"]
-    assert re.match(r"containerd://v?\d", version), version
+@pytest.fixture(scope="module")
+def server(containerd):
+    """It has the pods "client" and "web". The latter ran in the built-in runtime before the change to containerd."""
+    server = Server(name="node")
+    server.flags += server.kubelet_config(containerLogMaxSize="16Ki", evictionHard={"imagefs.available": "20Mi"})
+    api = server.start_node().api
+    api.create(service("web", "web", [{"port": 80}]))
+    script = f"httpd -p 8080 -h /www; echo started; exec {' '.join(WEB_PROCESS)}"
+    start_pods(api, busybox_pod("web", script, WEB, {"labels": {"app": "web"}}))
+    built_in = wait_for("its process", lambda: process_with(*WEB_PROCESS))
+    server.flags += ["--container-runtime-endpoint", f"unix://{SOCKET}"]
+    server.restart()
+    wait_container(api, "web", lambda status: status["containerID"].startswith("containerd://") and status["ready"])
+    assert not text_of(f"/proc/{built_in}/cmdline") and not server.shims(), "the built-in runtime's pod still runs"
+    start_pods(api, busybox_pod("client", "exec cat", {"stdin": True}, {"labels": {"app": "client"}}))
+    return server
 
 
-def reaches_web(name):
-    return "hello" in node.shell(name, "busybox timeout 3 wget -qO- http://web", ok=False).stdout
+@pytest.fixture
+def api(server):
+    yield server.api
+    if server.running:
+        server.api.expect(200, "DELETE", server.api.path("pod", labelSelector="!app"))
 
 
-def services_dns_and_policies():
-    node.apply(busybox_pod("client", "exec cat", {"stdin": True}))
-    node.wait_until_ready("client")
-    wait_for("the Service, by its name", lambda: reaches_web("client"))
-    policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "deny"}}
-    node.apply({**policy, "spec": {"podSelector": {"matchLabels": {"app": "web"}}}})
-    wait_for("the NetworkPolicy", lambda: not reaches_web("client"))
-    node.kubectl("delete", "networkpolicy", "deny")
+def wait_for_service(api):
+    wait_for("the Service, by its name", lambda: reaches(api, "client", "web"))
 
 
-def streams():
-    assert node.kubectl("logs", "web").stdout == "started\n", "logs"
+def pull_private_image(server):
+    Registry(sandbox.directory(), closed=True).push("private", "1", ["true"], [busybox_rootfs(), layer_of(f=b"pulled")])
+    server.api.create(pull_secret("login", "127.0.0.1:5000"))
+    spec = {"imagePullSecrets": [{"name": "login"}]}
+    assert server.run_script(PRIVATE, "cat /f", spec=spec, imagePullPolicy="IfNotPresent") == "pulled"
+
+
+def resize_web(api):
+    resize(api, "web", limits={"memory": "96Mi"}, requests={"memory": "96Mi"})
+    return wait_container(api, "web", lambda status: status["resources"]["limits"]["memory"] == "96Mi")
+
+
+def test_node_reports_containerd(server, api, containerd):
+    assert container_id(api.get("pod", "web")) in containerd.ctr("tasks", "ls")
+    assert re.match(r"containerd://v?\d", api.get("node", "node")["status"]["nodeInfo"]["containerRuntimeVersion"])
+    wait_for("skiff status", lambda: is_healthy(server))
+    assert "ok    CRI runtime: containerd" in server.skiff("check", ok=False).stdout
+
+
+def test_services_dns_and_policies_apply(api):
+    wait_for_service(api)
+    api.create(network_policy("deny", "web"))
+    wait_for("the NetworkPolicy", lambda: not reaches(api, "client", "web"))
+    api.delete("networkpolicy", "deny")
+
+
+def test_streams_reach_the_containers(server, api):
+    assert api.logs("web") == "started\n"
     text = "0123456789abcde\n" * 100_000
-    done = node.shell("web", "cat; echo error >&2; exit 7", stdin=text, ok=False)
-    assert done.stdout == text and "error" in done.stderr and done.returncode == 7, f"exec: {done.stderr}"
-    assert "not found" in node.kubectl("exec", "web", "--", "absent", ok=False).stderr, "exec of an absent program"
-    kubectl = [harness.tools_dir() / "kubectl", "--kubeconfig", node.kubeconfig]
-    code, output = harness.on_terminal([*kubectl, "exec", "-it", "web", "--", "sh", "-c", "test -t 0 && exit 42"], "")
-    assert code == 42, f"exec with a terminal: {output}"
+    done = server.kubectl("exec", "-i", "web", "--", "sh", "-c", "cat; echo error >&2; exit 7", input=text, ok=False)
+    assert done.stdout == text and "error" in done.stderr and done.returncode == 7
+    assert "not found" in api.exec("web", "absent", ok=False).stderr
+    kubectl = [tools.kubectl(), "--kubeconfig", server.kubeconfig]
+    assert on_terminal([*kubectl, "exec", "-it", "web", "--", "sh", "-c", "test -t 0 && exit 42"], "")[0] == 42
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
     with subprocess.Popen([*kubectl, "attach", "-qi", "client"], **pipes) as attach:
         print("echoed", file=attach.stdin, flush=True)
-        assert attach.stdout.readline() == "echoed\n", "attach"
+        assert attach.stdout.readline() == "echoed\n"
     forward = subprocess.Popen([*kubectl, "port-forward", "web", "18080:8080"], **pipes)
     forward.stdout.readline()
     for _ in range(2):
-        assert "hello" in harness.http_get("127.0.0.1", 18080, timeout=60)[1], "port-forward"
+        assert "hello" in http_get("127.0.0.1", 18080, timeout=60)[1]
     forward.kill()
 
 
-def container_settings():
-    script = (
-        "id -u; id -G; busybox awk '/^(Seccomp|NoNewPrivs|CapBnd):/ {print $2}' /proc/self/status; cat /file /d/key;"
-        "busybox grep -cE ' /proc/(keys|sys) ' /proc/mounts; echo > /x; echo message > /dev/termination-log; exit 3"
-    )
+def test_security_context_and_mounts_apply(api):
+    script = """exec 2>&1
+        id -u; id -G; busybox awk '/^(Seccomp|NoNewPrivs|CapBnd):/ {print $2}' /proc/self/status; cat /file /v/key
+        busybox grep -cE ' /proc/(keys|sys) ' /proc/mounts; echo > /x; echo message > /dev/termination-log; exit 3"""
     security = {"runAsUser": 7, "runAsGroup": 8, "allowPrivilegeEscalation": False, "readOnlyRootFilesystem": True}
     security |= {"capabilities": {"drop": ["ALL"], "add": ["CHOWN"]}, "seccompProfile": {"type": "RuntimeDefault"}}
-    node.kubectl("create", "configmap", "settings", "--from-literal=key=value ")
-    output = node.run(
-        IMAGE,
-        f"exec 2>&1; {script}",
-        spec={
-            "securityContext": {"supplementalGroups": [300]},
-            "volumes": [{"name": "v", "configMap": {"name": "settings"}}],
-        },
-        volumeMounts=[{"name": "v", "mountPath": "/file", "subPath": "key"}, {"name": "v", "mountPath": "/d"}],
-        securityContext=security,
-    )
-    assert re.fullmatch("7 8 300 0+1 1 2 value value 2 .*Read-only file system", output), output
-    ended = node.container("pod0")["state"]["terminated"]
-    assert (ended["exitCode"], ended["message"]) == (3, "message\n"), ended
-    assert "sub-paths" not in text_of("/proc/mounts"), "a subPath is still mounted on the node"
+    container = {"securityContext": security, "volumeMounts": [mounted("/file", subPath="key"), mounted()]}
+    spec = {"restartPolicy": "Never", "securityContext": {"supplementalGroups": [300]}}
+    api.create(manifest("ConfigMap", "settings", data={"key": "value "}))
+    api.create(pod_with("confined", {"configMap": {"name": "settings"}}, script, container, **spec))
+    ended = container_status(api.wait_phase("confined", "Failed"))["state"]["terminated"]
+    assert re.fullmatch("7 8 300 0+1 1 2 value value 2 .*Read-only file system", " ".join(api.logs("confined").split()))
+    assert (ended["exitCode"], ended["message"]) == (3, "message\n")
+    assert "sub-paths" not in text_of("/proc/mounts")
+
+
+@pytest.mark.full
+def test_privileges_and_identity_apply_to_the_sandbox(server, api):
     script = "busybox grep -c ' /proc/keys ' /proc/mounts"
-    node.expect("0", IMAGE, script, spec={"hostNetwork": True}, securityContext={"privileged": True})
+    assert server.run_script(BUSYBOX, script, spec={"hostNetwork": True}, securityContext=PRIVILEGED) == "0"
     spec = {"shareProcessNamespace": True, "securityContext": {"runAsUser": 7, "runAsGroup": 8}}
-    node.expect("7 8", IMAGE, "busybox awk '/^[UG]id:/ {print $2}' /proc/1/status", spec=spec)  # the sandbox
-    node.expect("8", IMAGE, "id -g", spec={"securityContext": {"runAsGroup": 8}})
-    volume = node.data / "volume"
-    volume.mkdir()
-    (volume / "link").symlink_to("/etc")
-    spec = {"volumes": [{"name": "v", "hostPath": {"path": str(volume)}}]}
-    escape = [{"name": "v", "mountPath": "/m", "subPath": "link"}]
-    node.expect_refusal("escapes the volume", IMAGE, spec=spec, volumeMounts=escape)
-    node.expect_refusal("image volumes", IMAGE, mounts={"/v": {"image": {"reference": IMAGE}}})
-    read_only = [{"name": "v", "mountPath": "/m", "readOnly": True, "recursiveReadOnly": "Enabled"}]
-    if not node.json("get", "nodes")["items"][0]["status"].get("runtimeHandlers"):  # containerd 1.x
-        node.expect_refusal("recursiveReadOnly", IMAGE, spec=spec, volumeMounts=read_only)
-    node.add_runtime_class("absent")
-    node.apply(busybox_pod("handler", runtimeClassName="absent"))
-    wait_for("the runtime's answer", lambda: 'no runtime for "absent"' in node.kubectl("get", "events").stdout)
-    node.apply(busybox_pod("users", hostUsers=False))
-    wait_for("the refusal", lambda: "hostUsers: false requires" in node.kubectl("get", "events").stdout)
+    assert server.run_script(BUSYBOX, "busybox awk '/^[UG]id:/ {print $2}' /proc/1/status", spec=spec) == "7 8"
+    assert server.run_script(BUSYBOX, "id -g", spec={"securityContext": {"runAsGroup": 8}}) == "8"
 
 
-def probes_and_log_rotation():
+def test_sub_path_cannot_leave_its_volume(server, api, tmp_path):
+    (tmp_path / "link").symlink_to("/etc")
+    spec = {"volumes": [{"name": "v", **host_path(tmp_path)}]}
+    assert "escapes the volume" in server.run_script(BUSYBOX, spec=spec, volumeMounts=[mounted(subPath="link")])
+
+
+@pytest.mark.full
+def test_unsupported_features_are_refused(server, api, tmp_path):
+    assert "image volumes" in server.run_script(BUSYBOX, mounts={"/v": {"image": {"reference": BUSYBOX}}})
+    if not api.get("node", "node")["status"].get("runtimeHandlers"):  # containerd 1.x
+        spec = {"volumes": [{"name": "v", **host_path(tmp_path)}]}
+        mounts = [mounted(readOnly=True, recursiveReadOnly="Enabled")]
+        assert "recursiveReadOnly" in server.run_script(BUSYBOX, spec=spec, volumeMounts=mounts)
+    api.create(runtime_class("absent"), busybox_pod("handler", runtimeClassName="absent"))
+    api.wait_event("handler", text='no runtime for "absent"')
+    api.create(busybox_pod("users", hostUsers=False))
+    api.wait_event("users", text="hostUsers: false requires")
+
+
+@pytest.mark.full
+def test_probe_times_out(api):
     probe = {"exec": {"command": ["sleep", "1000"]}, "periodSeconds": 1, "failureThreshold": 1}
-    node.apply(busybox_pod("hung", container={"livenessProbe": probe}))
-    node.shell("web", "seq 3000 > /proc/1/fd/1")
-    wait_for("a restart", lambda: node.container("hung")["restartCount"] > 0, 60)
-    node.kubectl("delete", "pod", "hung", "--wait=false")
+    api.create(busybox_pod("hung", container={"livenessProbe": probe}))
+    wait_container(api, "hung", lambda status: status["restartCount"] > 0)
 
 
-def stats_and_resize():
-    name = node.json("get", "nodes")["items"][0]["metadata"]["name"]
-    summary = json.loads(node.kubectl("get", "--raw", f"/api/v1/nodes/{name}/proxy/stats/summary").stdout)
-    pod = next(pod for pod in summary["pods"] if pod["podRef"]["name"] == "web")
+@pytest.mark.full
+def test_log_is_rotated(api):
+    start_pods(api, busybox_pod("verbose", "seq 3000; exec sleep 1000"))
+    wait_for("a rotated log", lambda: list(pathlib.Path("/var/log/pods").glob("default_verbose_*/box/*.log.*")))
+    wait_for("a new log", lambda: list(pathlib.Path("/var/log/pods").glob("default_verbose_*/box/0.log")))
+    api.sh("verbose", "echo after > /proc/1/fd/1")
+    wait_log(api, "verbose", "after\n", tailLines=1)
+
+
+def test_pod_is_measured(api):
+    pod = pod_statistics(api)["web"]
     for part in pod, pod["containers"][0]:
-        assert part["cpu"]["usageCoreNanoSeconds"] > 0 and 0 < part["memory"]["workingSetBytes"] < 64 << 20, part
-    patch = {
-        "spec": {"containers": [{"name": "box", "resources": {k: {"memory": "96Mi"} for k in ("limits", "requests")}}]}
-    }
-    node.kubectl("patch", "pod", "web", "--subresource=resize", "-p", json.dumps(patch))
-    uid = node.json("get", "pod", "web")["metadata"]["uid"]
-    container = node.container("web")["containerID"].split("//")[1]
-
-    def limits():
-        groups = pathlib.Path("/sys/fs/cgroup").glob(f"*/skiff*/kubepods/pod{uid}")
-        files = [g / d / f for g in groups for d in ("", container) for f in ("memory.limit_in_bytes", "memory.max")]
-        return [int(file.read_text()) for file in files if file.exists()]
-
-    wait_for("the limits of the pod and the container", lambda: limits() == [96 << 20] * 2)
+        assert part["cpu"]["usageCoreNanoSeconds"] > 0 and 0 < part["memory"]["workingSetBytes"] < 64 << 20
 
 
-def images():
-    node.registry = harness.Registry(node.data, closed=True)
-    node.registry.push("private", "1", ["true"], [harness.busybox_rootfs(), harness.layer_of(secret=b"pulled")])
-    private = "127.0.0.1:5000/private:1"
-    login = ["--docker-server=127.0.0.1:5000", "--docker-username=ali", "--docker-password=open sesame"]
-    node.kubectl("create", "secret", "docker-registry", "login", *login)
-    spec = {"imagePullSecrets": [{"name": "login"}]}
-    node.expect("pulled", private, "cat /secret", spec=spec, imagePullPolicy="IfNotPresent")
-    node.expect_refusal("ErrImageNeverPull", private)
-    ids = node.kubectl("get", "pods", "-o", "jsonpath={..imageID}").stdout
-    assert "127.0.0.1:5000/private@sha256:" in ids
-    assert private in node.image("ls").stdout, "skiff image ls"
-    assert "in use" in node.image("rm", private, ok=False).stderr, "an image in use was removed"
-    assert "needed by" in node.image("rm", "local/pause:1", ok=False).stderr, "the sandbox image was removed"
-    assert "ctr --namespace" in node.image("import", str(node.data / "pause.tar"), ok=False).stderr, "import"
-    node.registry = harness.Registry(node.data, port=5001)
-    node.registry.push("public", "1", ["false"])
-    node.image("pull", "127.0.0.1:5001/public:1")
-    assert "public:1" in node.ctr("images", "ls"), "skiff image pull"
-    node.image("rm", "127.0.0.1:5001/public:1")
-    assert "public:1" not in node.ctr("images", "ls"), "skiff image rm"
+def test_resize_changes_the_cgroups_of_pod_and_container(api):
+    pod = api.get("pod", "web")
+    groups = CGROUPS.glob(f"*/skiff*/kubepods/pod{pod['metadata']['uid']}")
+    files = [g / d / f for g in groups for d in ("", container_id(pod)) for f in ("memory.limit_in_bytes", "memory.max")]
+    resize_web(api)
+    wait_equal(lambda: [int(file.read_text()) for file in files if file.exists()], [96 << 20] * 2)
 
 
-def status_and_check():
-    node.kubectl("delete", "pods", "-l", "app!=web", "--field-selector=metadata.name!=client")
-    wait_for("skiff status", lambda: "Nothing needs attention" in node.status(), 60, 1)
-    report = node.skiff_command("check", "--data-dir", str(node.data), ok=False).stdout
-    assert "ok    CRI runtime: containerd" in report
-    logs = pathlib.Path("/var/log/pods")
-    wait_for("a rotated log", lambda: list(logs.glob("default_web_*/box/*.log.*")))
-    node.shell("web", "echo after > /proc/1/fd/1")
-    wait_for("the new log", lambda: node.kubectl("logs", "web", "--tail=1").stdout == "after\n")
+@pytest.mark.full
+def test_private_image_needs_credentials_and_is_kept_while_in_use(server, api):
+    pull_private_image(server)
+    assert "ErrImageNeverPull" in server.run_script(PRIVATE)
+    assert any("127.0.0.1:5000/private@sha256:" in container_status(pod)["imageID"] for pod in api.list("pod"))
+    assert PRIVATE in server.skiff("image", "ls").stdout
+    assert "in use" in server.skiff("image", "rm", PRIVATE, ok=False).stderr
 
 
-def is_node_ready():
-    return "True" in node.kubectl("get", "nodes", "-o", "jsonpath={..conditions[?(@.type=='Ready')].status}").stdout
+def test_image_commands_use_containerd(server, containerd, tmp_path):
+    assert "needed by" in server.skiff("image", "rm", "local/pause:1", ok=False).stderr
+    assert "ctr --namespace" in server.skiff("image", "import", containerd.files / "pause.tar", ok=False).stderr
+    Registry(tmp_path, port=5001).push("public", "1", ["false"])
+    server.skiff("image", "pull", "127.0.0.1:5001/public:1")
+    assert "public:1" in containerd.ctr("images", "ls")
+    server.skiff("image", "rm", "127.0.0.1:5001/public:1")
+    assert "public:1" not in containerd.ctr("images", "ls")
 
 
-def restarts():
-    """The container has an exec liveness probe, which cannot run without containerd."""
-    before, pid = node.container("web"), process_with(*UNIQUE)
-    node.kill_containerd()
-    assert "Nothing needs attention" not in node.status(), "skiff status missed that containerd is down"
-    assert "MISS  CRI runtime" in node.skiff_command("check", "--data-dir", str(node.data), ok=False).stdout, "check"
-    wait_for("NotReady", lambda: not is_node_ready(), 90, 1)
-    node.start_containerd()
-    wait_for("Ready", is_node_ready)
-    node.kill()
-    assert "CRI runtime" in node.image("ls", ok=False).stderr, "skiff image used the built-in store"
-    client = node.ctr("containers", "ls", "-q", 'labels."io.kubernetes.pod.name"==client').split()
-    for task in client:
-        node.ctr("tasks", "kill", "--signal", "KILL", task)
-    node.start()
-    wait_for("the new client", lambda: node.container("client")["restartCount"] == 1 and reaches_web("client"), 60)
-    node.wait_until_ready("web")
-    after = node.container("web")
-    for field in "containerID", "restartCount", "resources":
-        assert before[field] == after[field] and process_with(*UNIQUE) == pid, f"{before} became {after}"
-    node.expect_refusal("ErrImageNeverPull", "127.0.0.1:5000/private:1")
+def restarts(api, pod):
+    return container_status(api.get("pod", pod))["restartCount"]
 
 
-def restarted(name, count):
-    return node.container(name)["restartCount"] > count and node.container(name)["ready"]
+def wait_for_restart(api, pod, before):
+    wait_container(api, pod, lambda status: status["restartCount"] > before and status["ready"], seconds=120)
+    wait_for_service(api)
 
 
-def a_killed_sandbox_is_replaced():
-    count = node.container("client")["restartCount"]
-    sandbox = 'labels."io.kubernetes.pod.name"==client,labels."io.cri-containerd.kind"==sandbox'
-    for task in node.ctr("containers", "ls", "-q", sandbox).split():
-        node.ctr("tasks", "kill", "--signal", "KILL", task)
-    wait_for("the new client", lambda: restarted("client", count) and reaches_web("client"), 90)
+def kill_client(containerd, *kinds):
+    for task in [task for kind in kinds for task in containerd.containers("client", kind)]:
+        containerd.ctr("tasks", "kill", "--signal", "KILL", task, ok=False)  # it may have ended
 
 
-def a_power_cut():
-    """At the next boot, skiff starts before containerd."""
-    count = node.container("web")["restartCount"]
-    host.end_processes()
-    sh("findmnt -Rno TARGET --list /run | tail -n +2 | sort -r | xargs -r umount --lazy; rm -rf /run/*")
-    sh("ip link del skiff0 && nft flush ruleset")
-    late = threading.Timer(1, node.start_containerd)
-    late.start()
-    node.start(60)
-    late.join()
-    wait_for("the pods", lambda: restarted("web", count) and reaches_web("client"), 120)
+@pytest.mark.full
+class TestRestarts:
+    def test_pods_outlast_containerd_and_skiff(self, server, api, containerd):
+        """The container of "web" has an exec liveness probe, which cannot run without containerd."""
+        pull_private_image(server)
+        before, pid, count = resize_web(api), process_with(*WEB_PROCESS), restarts(api, "client")
+        containerd.kill()
+        assert not is_healthy(server)
+        assert "MISS  CRI runtime" in server.skiff("check", ok=False).stdout
+        api.wait("node", "node", lambda node: not is_ready(node))
+        containerd.start()
+        api.wait_condition("node", "node")
+        server.kill()
+        assert "CRI runtime" in server.skiff("image", "ls", ok=False).stderr
+        kill_client(containerd, "sandbox", "container")
+        server.start()
+        wait_for_restart(api, "client", count)
+        assert restarts(api, "client") == count + 1
+        after = container_status(api.wait_ready("web"))
+        for field in "containerID", "restartCount", "resources":
+            assert after[field] == before[field]
+        assert process_with(*WEB_PROCESS) == pid
+        assert "ErrImageNeverPull" in server.run_script(PRIVATE)
+
+    def test_killed_sandbox_is_replaced(self, api, containerd):
+        count = restarts(api, "client")
+        kill_client(containerd, "sandbox")
+        wait_for_restart(api, "client", count)
+
+    def test_pods_return_after_a_power_cut_if_skiff_starts_before_containerd(self, server, api, containerd):
+        counts = {pod: restarts(api, pod) for pod in ("web", "client")}
+        server.kill()
+        containerd.end_all_processes()
+        sh("findmnt -Rno TARGET --list /run | tail -n +2 | sort -r | xargs -r umount --lazy; rm -rf /run/*")
+        sh("ip link del skiff0 && nft flush ruleset")
+        server.begin()
+        time.sleep(1)
+        containerd.start()
+        server.wait_until_ready()
+        for pod, count in counts.items():
+            wait_for_restart(api, pod, count)
 
 
-def the_system_calls_of_linux_5_4_suffice():
-    """skiff recommends a CRI runtime for such a kernel. The remaining steps run with these calls too."""
-    node.stop()
-    node.before_exec = hide_calls_after_linux_5_4
-    node.start()
-    node.kubectl("create", "ingress", "web", "--rule=/*=web:80")
-    request = ["curl", "-sm", "5", "http://127.0.0.1/"]
-    wait_for("the Ingress", lambda: b"hello" in subprocess.run(request, capture_output=True).stdout)
-    node.expect("ran", IMAGE, "echo ran")
+@pytest.mark.full
+@pytest.mark.isolated
+class TestWithTheSystemCallsOfLinux54:
+    """skiff recommends a CRI runtime for such a kernel."""
 
+    @pytest.fixture(autouse=True)
+    def old_kernel(self, server):
+        server.options["preexec_fn"] = hide_calls_after_linux_5_4
+        assert server.restart().run_script(BUSYBOX, "echo ran") == "ran"
 
-def the_runtimes_disk_fills_up():
-    """The pod with the largest writable layer is evicted, although another has more on the node's own disk."""
-    name = node.json("get", "nodes")["items"][0]["metadata"]["name"]
-    summary = json.loads(node.kubectl("get", "--raw", f"/api/v1/nodes/{name}/proxy/stats/summary").stdout)["node"]
-    assert summary["runtime"]["imageFs"]["capacityBytes"] == 100 << 20 != summary["fs"]["capacityBytes"], summary
-    fill = "busybox dd if=/dev/zero of={} bs=1M count={}; exec sleep 1000".format
-    mount, volumes = {"volumeMounts": [{"name": "v", "mountPath": "/v"}]}, [{"name": "v", "emptyDir": {}}]
-    node.apply(busybox_pod("volume", fill("/v/file", 60), mount, volumes=volumes))
-    node.apply(busybox_pod("layer", fill("/file", 30)))
+    def test_ingress_is_served(self, server):
+        server.kubectl("create", "ingress", "web", "--rule=/*=web:80")
+        wait_for("the Ingress", lambda: "hello" in sh("curl -sm 5 http://127.0.0.1/ || true"))
 
-    def is_measured():
-        pods = json.loads(node.kubectl("get", "--raw", f"/api/v1/nodes/{name}/proxy/stats/summary").stdout)["pods"]
-        return any(p["podRef"]["name"] == "layer" and p["ephemeral-storage"]["usedBytes"] >= 30 << 20 for p in pods)
+    def test_full_image_disk_evicts_the_pod_with_the_largest_writable_layer(self, api):
+        """Another pod has more on the node's own disk."""
+        summary = api.expect(200, "GET", f"{KUBELET}/stats/summary")["node"]
+        assert summary["runtime"]["imageFs"]["capacityBytes"] == 100 << 20 != summary["fs"]["capacityBytes"]
+        fill = "busybox dd if=/dev/zero of={} bs=1M count={}; exec sleep 1000".format
+        start_pods(api, pod_with("volume", EMPTY_DIR, fill("/v/file", 60)), busybox_pod("layer", fill("/file", 30)))
+        wait_for("its size", lambda: pod_statistics(api)["layer"]["ephemeral-storage"]["usedBytes"] >= 30 << 20)
+        disk = os.statvfs(IMAGE_DISK)
+        (IMAGE_DISK / "other").write_bytes(bytes(disk.f_bavail * disk.f_frsize - (15 << 20)))
+        wait_evicted(api, "layer")
+        assert api.get("pod", "volume")["status"]["phase"] == "Running"
 
-    wait_for("the layer's size", is_measured, 60, 0.5)
-    disk = os.statvfs(IMAGE_DISK)
-    pathlib.Path(IMAGE_DISK, "other").write_bytes(bytes(disk.f_bavail * disk.f_frsize - (15 << 20)))
-    wait_for("the eviction", lambda: node.json("get", "pod", "layer")["status"].get("reason") == "Evicted", 60, 0.5)
-    assert node.json("get", "pod", "volume")["status"]["phase"] == "Running", "the wrong pod was evicted first"
-
-
-def uninstall():
-    """It removes the node's pods from containerd, and no others."""
-    node.ctr("containers", "create", f"docker.io/{IMAGE}", "foreign")
-    node.stop()
-    node.skiff_command("uninstall", "--yes", "--data-dir", str(node.data))
-    assert node.ctr("containers", "ls", "-q") == "foreign\n" and not process_with(*UNIQUE), node.ctr("containers", "ls")
-    left = list(pathlib.Path("/sys/fs/cgroup").glob("*/skiff*/kubepods/**/pod*"))
-    assert not left, f"cgroups are left: {left}"
-
-
-STEPS = [start, services_dns_and_policies, streams, container_settings, probes_and_log_rotation, stats_and_resize]
-STEPS += [images, status_and_check, restarts, a_killed_sandbox_is_replaced, a_power_cut]
-STEPS += [the_system_calls_of_linux_5_4_suffice, the_runtimes_disk_fills_up, uninstall]
-sys.exit(harness.run_steps("cri_runtime", STEPS, node))
+    def test_uninstall_removes_only_the_pods_of_the_node(self, server, containerd):
+        containerd.ctr("containers", "create", f"docker.io/{BUSYBOX}", "foreign")
+        server.stop()
+        server.skiff("uninstall", "--yes")
+        assert containerd.ctr("containers", "ls", "-q") == "foreign\n" and not process_with(*WEB_PROCESS)
+        assert not list(CGROUPS.glob("*/skiff*/kubepods/**/pod*"))

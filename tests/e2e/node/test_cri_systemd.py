@@ -1,22 +1,22 @@
-"""containerd with the systemd cgroup driver and another CNI plugin. Debian's systemd is process 1 of the test's PID namespace."""
+"""containerd with the systemd cgroup driver and another CNI plugin. Debian's systemd is process 1 of the node's PID namespace."""
 import json
 import os
 import pathlib
-import signal
 import subprocess
-import sys
+
+import pytest
 
 import debian
-import harness
-from cri_node import SOCKET, CriHost, CriNode
-from harness import busybox_pod, check, text_of, wait_for
-from node_network import libc, sh
+import sandbox
+from common import run, sh, text_of, wait_equal, wait_for
+from cri_node import CRI, CriRuntime, is_healthy
+from manifests import busybox_pod
+from nodes import Server
+from pods import KUBELET, container_id, pod_statistics, resize, start_pods
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-host = CriHost()
-
-CLONE_NEWNS, CLONE_NEWUTS, CLONE_NEWPID = 0x20000, 0x4000000, 0x20000000
+pytestmark = pytest.mark.full
+CLONE_NEWUTS = 0x4000000
+CGROUPS = pathlib.Path("/sys/fs/cgroup")
 # As in a container, it can change nothing of the real machine. Without /proc/cgroups, it mounts no hierarchies.
 SYSTEMD = f"""
 for group in /sys/fs/cgroup/cgroup.procs /sys/fs/cgroup/*/cgroup.procs; do
@@ -36,20 +36,45 @@ DRIVER = "options = {SystemdCgroup = true}\n"
 IPAM = {"type": "host-local", "subnet": "10.42.200.0/24", "routes": [{"dst": "0.0.0.0/0"}]}
 NETWORK = {"cniVersion": "1.0.0", "name": "theirs", "plugins": [{"type": "ptp", "ipam": IPAM}]}
 LIMITS = {"memory": "64Mi", "cpu": "255m"}
+SMALLER = {"memory": "48Mi", "cpu": "155m"}
 
 
-class Node(CriNode):
-    def remove(self):
-        """Everything ends with the PID namespace."""
+@pytest.fixture(scope="module")
+def containerd():
+    containerd = CriRuntime()
+    sandbox.call("unshare", sandbox.CLONE_NEWPID | CLONE_NEWUTS)  # for all processes that this one starts
+    subprocess.Popen(["unshare", "--mount", "sh", "-ec", SYSTEMD])
+    sh("mount -t proc proc /proc")
+    wait_for("systemd", lambda: run("systemctl", "show", ok=False).returncode == 0)
+    sh("ip link add uplink type bridge && ip addr add 10.77.0.1/24 dev uplink && ip link set uplink up")
+    sh("ip route add default dev uplink && mkdir -p /etc/cni/net.d")
+    pathlib.Path("/etc/cni/net.d/10-theirs.conflist").write_text(json.dumps(NETWORK))
+    return containerd.start(DRIVER).import_images()
 
 
-def pod_slice(name):
-    return node.json("get", "pod", name)["metadata"]["uid"].replace("-", "_") + ".slice"
+@pytest.fixture(scope="module")
+def server(containerd):
+    server = Server(*CRI, "--pod-network", "cni", name="node", ip="10.77.0.1")
+    return server.start(*server.kubelet_config(kubeReserved={"memory": "100Mi"}))
+
+
+@pytest.fixture(scope="module")
+def api(server):
+    return server.api.create_namespace("test")
+
+
+@pytest.fixture(scope="module")
+def pod(api):
+    return start_pods(api, busybox_pod("limited", "exec sleep 1000", {"resources": {"limits": LIMITS}}))
+
+
+def slice_of(pod):
+    return pod["metadata"]["uid"].replace("-", "_") + ".slice"
 
 
 def limits_of(pod):
     """The memory limit in MiB and the CPU quota in microseconds of the pod's cgroup."""
-    groups = list(pathlib.Path("/sys/fs/cgroup").glob(f"**/skiff*-kubepods*-pod{pod_slice(pod)}"))
+    groups = list(CGROUPS.glob(f"*/**/skiff*-kubepods*-pod{slice_of(pod)}"))
     names = "memory.limit_in_bytes", "memory.max", "cpu.cfs_quota_us", "cpu.max"
     values = [text_of(group / name).split()[0] for name in names for group in groups if (group / name).exists()]
     return int(values[0]) >> 20, int(values[1])
@@ -60,92 +85,44 @@ def slices():
     return [u for u in units if u.endswith(".slice")] + list(pathlib.Path("/run/systemd").glob("system*/skiff*"))
 
 
-def start():
-    wait_for("systemd", lambda: subprocess.run(["systemctl", "show"], capture_output=True).returncode == 0, 60)
-    sh("ip link add uplink type bridge && ip addr add 10.77.0.1/24 dev uplink && ip link set uplink up")
-    sh("ip route add default dev uplink && mkdir -p /etc/cni/net.d")
-    pathlib.Path("/etc/cni/net.d/10-theirs.conflist").write_text(json.dumps(NETWORK))
-    node.start_containerd(DRIVER)
-    node.import_into_containerd()
-    node.flags += ["--container-runtime-endpoint", SOCKET, "--pod-network", "cni", "--node-ip", "10.77.0.1"]
-    (node.data / "kubelet.yaml").write_text("kind: KubeletConfiguration\nkubeReserved: {memory: 100Mi}\n")
-    node.flags += ["--kubelet-config", str(node.data / "kubelet.yaml")]
-    node.start(60)
-    node.wait_for_service_account()
-    node.apply(busybox_pod("limited", "exec sleep 1000", {"resources": {"limits": LIMITS}}))
-    node.wait_until_ready("limited")
-
-
-def limits_survive_a_reload():
-    cgroups = node.shell("limited", "cat /proc/self/cgroup").stdout
-    scope = f"cri-containerd-{node.container('limited')['containerID'].split('//')[1]}.scope"
-    assert pod_slice("limited") in sh(f"systemctl show --property=Slice {scope}"), cgroups
+def test_limits_survive_a_reload(api, pod):
+    assert slice_of(pod) in sh(f"systemctl show --property=Slice cri-containerd-{container_id(pod)}.scope")
     for _ in range(2):
-        assert limits_of("limited") == (64, 26000)
+        assert limits_of(pod) == (64, 26000)
         sh("systemctl daemon-reload")
     unreserved = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGESIZE") - (100 << 20)
-    shown = sh("systemctl show --property=MemoryMax 'skiff*-kubepods.slice'")
-    assert shown == f"MemoryMax={unreserved}\n"
-    smaller = {"memory": "48Mi", "cpu": "155m"}
-    patch = {"spec": {"containers": [{"name": "box", "resources": {"limits": smaller, "requests": smaller}}]}}
-    node.kubectl("patch", "pod", "limited", "--subresource=resize", "-p", json.dumps(patch))
-    wait_for("the resize", lambda: limits_of("limited") == (48, 16000), 60)
+    assert sh("systemctl show --property=MemoryMax 'skiff*-kubepods.slice'") == f"MemoryMax={unreserved}\n"
+    resize(api, "limited", limits=SMALLER, requests=SMALLER)
+    wait_equal(lambda: limits_of(pod), (48, 16000))
     sh("systemctl daemon-reload")
-    assert limits_of("limited") == (48, 16000)
+    assert limits_of(pod) == (48, 16000)
 
 
-def pods_are_measured():
-    name = node.json("get", "nodes")["items"][0]["metadata"]["name"]
-    summary = json.loads(node.kubectl("get", "--raw", f"/api/v1/nodes/{name}/proxy/stats/summary").stdout)
-    pod = next(pod for pod in summary["pods"] if pod["podRef"]["name"] == "limited")
-    assert pod["cpu"]["usageCoreNanoSeconds"] > 0 and 0 < pod["memory"]["workingSetBytes"] < 48 << 20, pod
-    metrics = node.kubectl("get", "--raw", f"/api/v1/nodes/{name}/proxy/metrics/cadvisor").stdout
-    assert 'container_cpu_cfs_periods_total{container="box"' in metrics, "the container's cgroup was not read"
+def test_pods_are_measured(api, pod):
+    usage = pod_statistics(api)["limited"]
+    assert usage["cpu"]["usageCoreNanoSeconds"] > 0 and 0 < usage["memory"]["workingSetBytes"] < 48 << 20
+    assert 'container_cpu_cfs_periods_total{container="box"' in api.text(f"{KUBELET}/metrics/cadvisor")
 
 
-def dns_is_served_in_its_pod():
-    node.kubectl("wait", "--for=condition=Ready", "-n", "kube-system", "pods", "-l", "k8s-app=kube-dns")
-    (pod,) = node.json("get", "pods", "-n", "kube-system", "-l", "k8s-app=kube-dns")["items"]
-    query = f"busybox nslookup -type=a kubernetes.default.svc.cluster.local {pod['status']['podIP']}"
-    wait_for("an answer", lambda: "10.43.0.1" in node.shell("limited", query, ok=False).stdout)
-    wait_for("skiff status", lambda: "Nothing needs attention" in node.status(), 60, 1)
+def test_dns_is_served_in_its_pod(server, api, pod):
+    (dns,) = api.wait_list("pod", namespace="kube-system", labelSelector="k8s-app=kube-dns")
+    dns = api.wait_ready(dns["metadata"]["name"], namespace="kube-system")
+    query = f"busybox nslookup -type=a kubernetes.default.svc.cluster.local {dns['status']['podIP']}"
+    wait_for("an answer", lambda: "10.43.0.1" in api.sh("limited", query, ok=False))
+    wait_for("skiff status", lambda: is_healthy(server))
 
 
-def pods_keep_their_driver_when_it_changes():
-    node.kill_containerd()
-    node.start_containerd()
-    node.apply(busybox_pod("plain", "exec sleep 1000"))
-    node.wait_until_ready("plain")
-    uid = node.json("get", "pod", "plain")["metadata"]["uid"]
-    assert list(pathlib.Path("/sys/fs/cgroup").glob(f"**/besteffort/pod{uid}/*/cgroup.procs")), "no cgroupfs cgroup"
-    unit = pod_slice("limited")
-    node.kubectl("delete", "pod", "limited", "--grace-period=1")
-    wait_for("the removal of the slice", lambda: unit not in str(slices()))
-
-
-def uninstall_removes_all_slices():
-    node.stop()
-    assert slices(), "there were none"
-    node.skiff_command("uninstall", "--yes", "--data-dir", str(node.data))
-    left = slices() + list(pathlib.Path("/sys/fs/cgroup").glob("**/skiff*"))
-    assert not left, f"left: {left}"
-
-
-STEPS = [start, limits_survive_a_reload, pods_are_measured, dns_is_served_in_its_pod]
-STEPS += [pods_keep_their_driver_when_it_changes, uninstall_removes_all_slices]
-
-assert libc.unshare(CLONE_NEWPID | CLONE_NEWUTS) == 0, "unshare"
-systemd = subprocess.Popen(["unshare", "--mount", "sh", "-ec", SYSTEMD], stdin=subprocess.DEVNULL)
-test = os.fork()
-if test == 0:
-    assert libc.unshare(CLONE_NEWNS) == 0, "unshare"
-    sh("mount -t proc proc /proc")
-    node = Node()
-    sys.exit(harness.run_steps("cri_systemd", STEPS, node))
-try:
-    code = os.waitstatus_to_exitcode(os.waitpid(test, 0)[1])
-finally:
-    systemd.send_signal(signal.SIGKILL)
-    systemd.wait()
-    host.remove()
-sys.exit(code)
+@pytest.mark.isolated
+def test_slices_are_removed_with_their_pod_and_by_uninstall_after_the_driver_changes(server, api, containerd, pod):
+    resize(api, "limited", limits=SMALLER, requests=SMALLER)  # systemd keeps that in further files
+    wait_equal(lambda: limits_of(pod), (48, 16000))
+    containerd.kill()
+    containerd.start()
+    uid = start_pods(api, busybox_pod("plain"))["metadata"]["uid"]
+    assert list(CGROUPS.glob(f"**/besteffort/pod{uid}/*/cgroup.procs"))
+    api.delete("pod", "limited", gracePeriodSeconds=1)
+    wait_for("the removal of the slice", lambda: slice_of(pod) not in str(slices()))
+    server.stop()
+    assert slices()
+    server.skiff("uninstall", "--yes")
+    assert not slices() and not list(CGROUPS.glob("**/skiff*"))

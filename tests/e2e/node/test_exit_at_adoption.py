@@ -2,20 +2,10 @@
 import os
 import pathlib
 import socket
-import sys
 import threading
 
-import harness
-from harness import Cluster, busybox_pod, check, wait_for
-
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = Cluster()
-delayed = threading.Event()
-
-
-def phase():
-    return cluster.json("get", "pod", "job")["status"]["phase"]
+from common import wait_for
+from pods import container_id, host_path, pod_with, start_pods
 
 
 def relay(source, target):
@@ -23,50 +13,34 @@ def relay(source, target):
         target.sendall(data)
 
 
-def delay_the_list(listener, shim, container_id, end_container):
-    """Relays between the restarted server and the real shim. The first two requests are the handshake and the list."""
-    server, _ = listener.accept()
-    shim.sendall(server.recv(65536))
-    server.sendall(shim.recv(65536))
-    shim.sendall(server.recv(65536))
-    held = shim.recv(65536)
-    end_container()
-    while held.count(container_id) < 2:  # once in the list, and once in the exit
-        held += shim.recv(65536)
-    server.sendall(held)
-    delayed.set()
-    threading.Thread(target=relay, args=(shim, server), daemon=True).start()
-    relay(server, shim)
-
-
-def a_container_ends_while_it_is_adopted():
-    cluster.start()
-    cluster.import_busybox()
-    signals = cluster.data / "signals"
-    signals.mkdir()
-    container = {"volumeMounts": [{"name": "signals", "mountPath": "/signals"}]}
-    volumes = [{"name": "signals", "hostPath": {"path": str(signals)}}]
-    script = "until test -e /signals/end; do sleep 0.05; done"
-    cluster.apply(busybox_pod("job", script, container, volumes=volumes, restartPolicy="Never"))
-    wait_for("the pod", lambda: phase() == "Running", 60)
-    name = cluster.json("get", "pod", "job")["status"]["containerStatuses"][0]["containerID"].split("//")[1]
-    cluster.stop()
-    (sandbox,) = (path.parent.parent for path in pathlib.Path(cluster.state).glob(f"sandboxes/*/containers/{name}"))
-    directory = os.open(sandbox, os.O_PATH)  # the whole path is too long for a socket
-    path = f"/proc/self/fd/{directory}/shim.sock"
-    shim, listener = socket.socket(socket.AF_UNIX), socket.socket(socket.AF_UNIX)
+def test_container_ends_while_it_is_adopted(server, api, tmp_path):
+    script = "until test -e /v/end; do sleep 0.05; done"
+    name = container_id(start_pods(api, pod_with("job", host_path(tmp_path), script, restartPolicy="Never")))
+    server.stop()
+    (record,) = pathlib.Path(server.state).glob(f"sandboxes/*/containers/{name}")
+    path = f"/proc/self/fd/{os.open(record.parent.parent, os.O_PATH)}/shim.sock"  # the real path is too long
+    shim = socket.socket(socket.AF_UNIX)
     shim.connect(path)
     os.rename(path, path + ".real")
-    listener.bind(path)
-    listener.listen()
-    arguments = listener, shim, name.encode(), (signals / "end").touch
-    threading.Thread(target=delay_the_list, args=arguments, daemon=True).start()
-    try:
-        cluster.start(60)
-        assert delayed.wait(60), "the server did not ask for the list"
-    finally:
+    listener, delayed = socket.create_server(path, family=socket.AF_UNIX), threading.Event()
+
+    def delay_the_list():
+        """Relays between the kubelet and the real shim. The first two requests are the handshake and the list."""
+        kubelet, _ = listener.accept()
+        shim.sendall(kubelet.recv(65536))
+        kubelet.sendall(shim.recv(65536))
+        shim.sendall(kubelet.recv(65536))
+        held = shim.recv(65536)
+        (tmp_path / "end").touch()
+        while held.count(name.encode()) < 2:  # once in the list, and once in the exit
+            held += shim.recv(65536)
         os.replace(path + ".real", path)
-    wait_for("the pod's end", lambda: phase() == "Succeeded", 60)
+        kubelet.sendall(held)
+        delayed.set()
+        threading.Thread(target=relay, args=(shim, kubelet), daemon=True).start()
+        relay(kubelet, shim)
 
-
-sys.exit(harness.run_steps("exit_at_adoption", [a_container_ends_while_it_is_adopted], cluster))
+    threading.Thread(target=delay_the_list, daemon=True).start()
+    server.start()
+    wait_for("the request for the list", delayed.is_set)
+    api.wait_phase("job", "Succeeded", seconds=60)

@@ -1,115 +1,77 @@
 """Images and volumes that try to defeat the masks of /proc or runAsNonRoot. No kernel setting is written."""
-import harness
-from image_lab import ImageLab, directory, entry, layer, link
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-testbed = ImageLab()
+from images import directory, entry, layer, link
+from manifests import BUSYBOX
+from pods import EMPTY_DIR, container, host_path, mounted, pod_with
 
-
-def start():
-    testbed.start()
-    harness.wait_for(
-        "the default ServiceAccount", lambda: testbed.kubectl("get", "sa", "default", ok=False).returncode == 0
-    )
-
-
-EMPTY = {"emptyDir": {}}
 NON_ROOT = {"runAsNonRoot": True}
 
 
-def kernel_directories_as_links():
-    for name in ("proc", "sys", "dev"):
-        image = testbed.load(layer(directory("real"), link(name, "/a/l"), link("a/l", "/real")))
-        testbed.expect_refusal(f"/{name} is not a plain directory", image, mounts={"/a": EMPTY})
+@pytest.fixture(scope="module")
+def links(server):
+    return server.load(layer(link("to-proc", "/proc"), link("to-root", "/"), link("to-dev", "/dev")))
 
 
-def volumes_on_proc_or_the_root():
-    image = testbed.load(layer(link("to-proc", "/proc"), link("to-root", "/")))
-    for path in ("/proc", "//proc/.", "/proc/sys", "/to-proc", "/to-proc/sys/kernel", "/to-root"):
-        testbed.expect_refusal("failed to mount a volume", image, mounts={path: EMPTY})
+@pytest.mark.parametrize("name", ["proc", "sys", "dev"])
+def test_kernel_directory_must_not_be_a_link(server, name):
+    image = server.load(layer(directory("real"), link(name, "/a/l"), link("a/l", "/real")))
+    assert f"/{name} is not a plain directory" in server.run_script(image, mounts={"/a": EMPTY_DIR})
 
 
-def system_mounts_below_a_volume():
-    image = testbed.load(layer(directory("real"), link("sys/fs", "/real")))
-    testbed.expect("", image, "ls /real", {"/sys": EMPTY})
+@pytest.mark.parametrize("path", ["/proc", "//proc/.", "/proc/sys", "/to-proc", "/to-proc/sys/kernel", "/to-root"])
+def test_volume_on_proc_or_the_root_is_refused(server, links, path):
+    assert "failed to mount a volume" in server.run_script(links, mounts={path: EMPTY_DIR})
 
 
-def replaced_null_device():
-    image = testbed.load(layer(link("to-dev", "/dev")))
-    for path, script in (
-        ("/dev", "busybox ln -s /proc/sys/kernel/core_pattern /v/null"),
-        ("/to-dev", "echo > /v/null"),
-    ):
-        init = {
-            "name": "init",
-            "image": image,
-            "command": ["sh", "-c", script],
-            "volumeMounts": [{"name": "v0", "mountPath": "/v"}],
-        }
-        testbed.expect_refusal("not the null device", image, mounts={path: EMPTY}, spec={"initContainers": [init]})
+def test_system_mounts_below_a_volume_follow_no_link(server):
+    image = server.load(layer(directory("real"), link("sys/fs", "/real")))
+    assert server.run_script(image, "ls /real", {"/sys": EMPTY_DIR}) == ""
 
 
-def usual_host_mounts_keep_working():
-    image = testbed.load()
+@pytest.mark.parametrize(
+    "path, script", [("/dev", "busybox ln -s /proc/sys/kernel/core_pattern /v/null"), ("/to-dev", "echo > /v/null")]
+)
+def test_replaced_null_device_is_refused(server, links, path, script):
+    spec = {"initContainers": [container("init", script, volumeMounts=[mounted(name="v0")])]}
+    assert "not the null device" in server.run_script(links, mounts={path: EMPTY_DIR}, spec=spec)
+
+
+@pytest.mark.parametrize(
+    "paths",
+    [{"/sys": "/sys", "/proc/meminfo": "/proc/meminfo"}, {"/proc": "/proc"}, {"/host": "/proc", "/host/sys": "/proc/sys"}],
+    ids=",".join,
+)
+def test_usual_host_mounts_keep_the_masks(server, paths):
     script = "test -c /proc/keys && echo masked; busybox grep -c ' /proc/sys proc ro' /proc/mounts"
-    for mounts in (
-        {"/sys": "/sys", "/proc/meminfo": "/proc/meminfo"},
-        {"/proc": "/proc"},
-        {"/host": "/proc", "/host/sys": "/proc/sys"},
-    ):
-        testbed.expect(
-            "masked 1", image, script, {path: {"hostPath": {"path": source}} for path, source in mounts.items()}
-        )
-    testbed.expect("console", image, "test -c /dev/console && echo console", tty=True)
+    assert server.run_script(BUSYBOX, script, {path: host_path(paths[path]) for path in paths}) == "masked 1"
 
 
-def spellings_of_root():
+def test_terminal_is_the_console(server):
+    assert server.run_script(BUSYBOX, "test -c /dev/console && echo console", tty=True) == "console"
+
+
+@pytest.mark.parametrize("user", ["00", "+0", "-0", "0:0", ":1000"])
+def test_spelling_of_root_is_recognized(server, user):
+    assert "will run as root" in server.run_script(server.load(User=user), securityContext=NON_ROOT)
+
+
+@pytest.mark.parametrize(
+    "user, cause", [("4294967295", "must be in range"), ("4294967296", "must be in range"), ("9" * 20, "non-numeric")]
+)
+def test_user_id_does_not_overflow(server, user, cause):
     passwd = layer(entry("etc/passwd", b"99999999999999999999:x:0:0::/:\n4294967296:x:0:0::/:\n"))
-    for user in ("00", "+0", "-0", "0:0", ":1000"):
-        testbed.expect_refusal("will run as root", testbed.load(User=user), securityContext=NON_ROOT)
-    for user, cause in (
-        ("4294967295", "must be in range"),
-        ("4294967296", "must be in range"),
-        ("9" * 20, "non-numeric"),
-    ):
-        testbed.expect_refusal(cause, testbed.load(passwd, User=user), securityContext=NON_ROOT)
+    assert cause in server.run_script(server.load(passwd, User=user), securityContext=NON_ROOT)
 
 
-def numeric_names():
-    image = testbed.load(
-        layer(entry("etc/passwd", b"1000:x:0:0::/:\n"), entry("etc/group", b"2000:x:0:\n")), User="1000:2000"
-    )
+def test_number_is_not_taken_for_a_name(server):
+    accounts = layer(entry("etc/passwd", b"1000:x:0:0::/:\n"), entry("etc/group", b"2000:x:0:\n"))
+    image = server.load(accounts, User="1000:2000")
+    script = "id -u; id -G; until test -s /tmp/exec; do sleep 0.1; done; cat /tmp/exec"
     hook = {"postStart": {"exec": {"command": ["sh", "-c", "id -u > /tmp/exec"]}}}
-    testbed.expect(
-        "1000 2000 1000",
-        image,
-        "id -u; id -G; until test -s /tmp/exec; do sleep 0.1; done; cat /tmp/exec",
-        securityContext=NON_ROOT,
-        lifecycle=hook,
-    )
+    assert server.run_script(image, script, securityContext=NON_ROOT, lifecycle=hook) == "1000 2000 1000"
 
 
-def git_repo_volumes_are_refused():
-    testbed.create_pod(
-        "git",
-        volumes=[{"name": "v", "gitRepo": {"repository": "/absent"}}],
-        containers=[{"name": "c", "image": testbed.load(), "volumeMounts": [{"name": "v", "mountPath": "/v"}]}],
-    )
-    harness.wait_for(
-        "the refusal", lambda: "no built-in support" in testbed.kubectl("events", "--for", "pod/git").stdout
-    )
-
-
-STEPS = [
-    start,
-    kernel_directories_as_links,
-    volumes_on_proc_or_the_root,
-    system_mounts_below_a_volume,
-    replaced_null_device,
-    usual_host_mounts_keep_working,
-    spellings_of_root,
-    numeric_names,
-    git_repo_volumes_are_refused,
-]
-raise SystemExit(harness.run_steps("hostile_images", STEPS, testbed))
+def test_git_repo_volume_is_refused(api):
+    api.create(pod_with("git", {"gitRepo": {"repository": "/absent"}}))
+    api.wait_event("git", text="no built-in support")

@@ -1,40 +1,46 @@
-"""Under a memory limit, a tenant's exec, attach, port-forward and proxy streams neither end the server nor keep another tenant out.
-
-With arguments: only the named steps."""
+"""Under a memory limit, a tenant's exec, attach, port-forward and proxy streams neither end the server nor keep another tenant out."""
 import contextlib
 import pathlib
-import re
 import resource
 import socket
 import struct
-import sys
 import zlib
 
-import harness
-from harness import busybox_pod, check, wait_for
-from memory_cgroup import limit_memory
-from rest import RestCluster
+import pytest
 
+from api import tls_context
+from common import metric_value, wait_for
+from manifests import binding, busybox_pod
+from memory_cgroup import limit_memory
+from node_state import memory_of
+from nodes import Server
+from pods import start_pods, wait_output
+
+pytestmark = pytest.mark.release_build
 LIMIT = 256 << 20
 SESSIONS = LIMIT // 8 // (256 << 10)  # that fit: see docs/reference/limits.md
 # Port 81 accepts connections and never reads; port 82 first agrees to an upgrade.
 LISTENERS = r"""httpd -p 80 -h /www; busybox nc -ll -p 81 -e sleep 1000 &
 busybox nc -ll -p 82 -e sh -c 'echo -ne "HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n"; exec sleep 1000'"""
 WEBSOCKET = "Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\nSec-WebSocket-Protocol: "
+TOO_MANY = b"too many exec, attach and port-forward streams"
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-cluster = RestCluster(users=["hostile", "quiet"])
-cluster.flags[1] = "dns,ingress"  # the value of --disable
-limit_memory(cluster, LIMIT)
-connections = []
+
+@pytest.fixture(scope="module")
+def server():
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    server = limit_memory(Server("--disable", "dns,ingress").with_users("hostile", "quiet"), LIMIT).start_node()
+    for user in "hostile", "quiet":
+        api = server.api.create_namespace(user)
+        api.create(binding(user, "edit", user, "RoleBinding"))
+        start_pods(api, busybox_pod("box", LISTENERS, {"stdin": True}))
+        wait_output(api.as_user(user), "box", "busybox netstat -ltn | busybox grep -c ':8[012] '", "3\n")
+    return server
 
 
 def upgrade(user, subresource, headers):
     """Asks for a stream to the pod in the namespace that is named like the user. Returns the status and the connection."""
-    connection = cluster.tls.wrap_socket(socket.create_connection(("127.0.0.1", 6443), 60))
-    connections.append(connection)
+    connection = tls_context().wrap_socket(socket.create_connection(("127.0.0.1", 6443), 60))
     connection.sendall(
         f"GET /api/v1/namespaces/{user}/pods/{subresource} HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer {user}\r\n"
         f"Connection: Upgrade\r\n{headers}\r\n\r\n".encode()
@@ -113,111 +119,97 @@ def fill(connection, chunk):
             connection.sendall(chunk)
 
 
-def others_are_served():
-    assert cluster.process.poll() is None, "the server ended"
-    status, connection = upgrade(
-        "quiet", "box/exec?command=echo&command=served&stdout=1", WEBSOCKET + "v5.channel.k8s.io"
-    )
-    assert status == 101 and read_until(connection, b"served"), f"another tenant's exec: status {status}"
+def check_others_are_served(server):
+    assert server.running
+    assert server.api.as_user("quiet").sh("box", "echo served", namespace="quiet") == "served\n"
     forward = Spdy("quiet")
     forward.send(forward.pair(80) + forward.data(b"GET / HTTP/1.0\r\n\r\n"))
-    assert read_until(forward.connection, b"busybox says hello"), "another tenant's port-forward"
-    peak = int(re.search(r"VmHWM:\s*(\d+)", harness.text_of(f"/proc/{cluster.process.pid}/status"))[1]) << 10
-    harness.check_memory(peak < LIMIT * 3 // 4, f"the server used {peak >> 20} MiB")
-    while connections:
-        connections.pop().close()
+    assert read_until(forward.connection, b"busybox says hello")
+    assert memory_of(server.process.pid, "VmHWM") < LIMIT * 3 // 4
 
 
-def start():
-    cluster.start(60)
-    cluster.import_busybox()
-    for user in "hostile", "quiet":
-        cluster.kubectl("create", "namespace", user)
-        cluster.kubectl("create", "rolebinding", user, "-n", user, "--clusterrole=edit", f"--user={user}")
-        wait_for(
-            "a ServiceAccount",
-            lambda: cluster.kubectl("get", "serviceaccount/default", "-n", user, ok=False).returncode == 0,
-        )
-        cluster.apply(busybox_pod("box", LISTENERS, {"stdin": True}, user))
-    cluster.kubectl("wait", "pods", "--all", "-A", "--for=condition=Ready", "--timeout=120s")
-
-
-def repeated_header_names():
-    for options in (
-        {},
-        {"tunneled": True},
-        {"subresource": "box/attach?stdout=1", "protocol": "v4.channel.k8s.io"},
-        {"subresource": "box/exec?command=true&stdout=1", "protocol": "v4.channel.k8s.io"},
-    ):
-        for size in 32000, 4000:
-            spdy = Spdy("hostile", **options)
-            assert spdy.status == 101, f"{options}: status {spdy.status}"
-            spdy.send(spdy.syn_stream((b"n" * size, bytes(size))))
-            read_until(spdy.connection)
-    others_are_served()
-
-
-def unpaired_streams():
-    for size, refusal in (8000, b"request ID is too long"), (200, b"too many exec, attach and port-forward streams"):
-        spdy = Spdy("hostile")
-        spdy.send(b"".join(spdy.half(b"error", 80, b"%d" % i + b"x" * size) for i in range(1000)))
-        assert read_until(spdy.connection, refusal), f"request IDs of {size} bytes were not refused"
-    others_are_served()
-
-
-def stalled_connections():
-    spdy = Spdy("hostile")
-    spdy.send(b"".join(spdy.pair(81) + spdy.data(bytes(1000)) for _ in range(400)))
-    assert read_until(spdy.connection, b"too many exec, attach and port-forward streams"), "no connection was refused"
-    others_are_served()
-    status, _ = upgrade(
-        "hostile", "box/portforward?ports=" + ",".join(["80"] * 20_000), WEBSOCKET + "v4.channel.k8s.io"
-    )
-    assert status == 400, f"20,000 ports: status {status}"
-
-
-def unfinished_messages():
-    """The process never reads, so these sessions do not notice that their clients leave. Only another tenant's need ends them."""
-    for _ in range(2 * SESSIONS):
-        status, connection = upgrade(
-            "hostile", "box/exec?command=sleep&command=1000&stdin=1", WEBSOCKET + "v4.base64.channel.k8s.io"
-        )
-        if status != 101:
-            break
-        connection.sendall(message(b"0", first=0x01))
-        fill(connection, message(b"A" * 60_000, first=0x00))
-    assert status == 429, f"status {status}"
-    descriptors = open_pipes()
-    others_are_served()
-    wait_for("a displaced session to end", lambda: open_pipes() < descriptors)
-
-
-def open_pipes():
+def open_pipes(server):
     count = 0
-    for entry in pathlib.Path(f"/proc/{cluster.process.pid}/fd").iterdir():
+    for entry in pathlib.Path(f"/proc/{server.process.pid}/fd").iterdir():
         with contextlib.suppress(OSError):
             count += str(entry.readlink()).startswith("pipe:")
     return count
 
 
-def proxied_upgrades():
-    def evictions():
-        return harness.metric_value(cluster.expect(200, "GET", "/metrics").decode(), "skiff_http_evictions_total")
+@pytest.mark.parametrize("size", [32000, 4000])
+@pytest.mark.parametrize(
+    "options",
+    [
+        pytest.param({}, id="port-forward"),
+        pytest.param({"tunneled": True}, id="tunneled"),
+        pytest.param({"subresource": "box/attach?stdout=1", "protocol": "v4.channel.k8s.io"}, id="attach"),
+        pytest.param({"subresource": "box/exec?command=true&stdout=1", "protocol": "v4.channel.k8s.io"}, id="exec"),
+    ],
+)
+def test_repeated_header_names_end_the_connection(server, options, size):
+    spdy = Spdy("hostile", **options)
+    assert spdy.status == 101
+    spdy.send(spdy.syn_stream((b"n" * size, bytes(size))))
+    read_until(spdy.connection)
+    check_others_are_served(server)
 
-    before = evictions()
+
+@pytest.mark.isolated
+def test_unpaired_streams_are_limited(server):
+    sessions = Spdy("hostile"), Spdy("hostile")
+    for spdy, size, refusal in zip(sessions, (8000, 200), (b"request ID is too long", TOO_MANY)):
+        spdy.send(b"".join(spdy.half(b"error", 80, b"%d" % i + b"x" * size) for i in range(1000)))
+        assert read_until(spdy.connection, refusal)
+    check_others_are_served(server)
+
+
+def test_thousands_of_ports_are_refused(server):
+    ports = ",".join(["80"] * 20_000)
+    assert upgrade("hostile", f"box/portforward?ports={ports}", WEBSOCKET + "v4.channel.k8s.io")[0] == 400
+
+
+def stall_connections(server):
+    spdy = Spdy("hostile")
+    spdy.send(b"".join(spdy.pair(81) + spdy.data(bytes(1000)) for _ in range(400)))
+    assert read_until(spdy.connection, TOO_MANY)
+    check_others_are_served(server)
+
+
+def leave_messages_unfinished(server):
+    """The process never reads, so these sessions do not notice that their clients leave. Only another tenant's need ends them."""
+    request, held = ("box/exec?command=sleep&command=1000&stdin=1", WEBSOCKET + "v4.base64.channel.k8s.io"), []
+    wait_for("the end of earlier sessions", lambda: upgrade("hostile", *request)[0] == 101)
+    for _ in range(2 * SESSIONS):
+        status, connection = upgrade("hostile", *request)
+        if status != 101:
+            break
+        held.append(connection)
+        connection.sendall(message(b"0", first=0x01))
+        fill(connection, message(b"A" * 60_000, first=0x00))
+    assert status == 429
+    before = open_pipes(server)
+    check_others_are_served(server)
+    wait_for("a displaced session to end", lambda: open_pipes(server) < before, 30)
+
+
+def hold_proxied_upgrades(server):
+    def evictions():
+        return metric_value(server.api.text("/metrics"), "skiff_http_evictions_total")
+
+    def hold():
+        held.append(upgrade("hostile", "box:82/proxy/", "Upgrade: x"))
+
+    before, held = evictions(), []
     for _ in range(LIMIT // 4 // (96 << 10)):
         with contextlib.suppress(OSError):
-            upgrade("hostile", "box:82/proxy/", "Upgrade: x")
-    wait_for(
-        "relays to count against the budget for connections",
-        lambda: upgrade("hostile", "box:82/proxy/", "Upgrade: x") and evictions() > before,
-    )
-    others_are_served()
+            hold()
+    wait_for("relays to count against the budget for connections", lambda: hold() or evictions() > before)
+    check_others_are_served(server)
 
 
-STEPS = [repeated_header_names, unpaired_streams, stalled_connections, unfinished_messages, proxied_upgrades]
-sys.exit(
-    harness.run_steps(
-        "hostile_streams", [start] + [s for s in STEPS if s.__name__ in sys.argv or not sys.argv[1:]], cluster
-    )
-)
+@pytest.mark.full
+@pytest.mark.isolated
+def test_memory_suffices_while_the_budgets_for_sessions_and_connections_fill_up(server):
+    stall_connections(server)
+    leave_messages_unfinished(server)
+    hold_proxied_upgrades(server)

@@ -2,160 +2,60 @@
 
 `hung` is a FUSE mount whose daemon is stopped: callers block, but can be killed. `stuck` is a FUSE mount of that one, whose daemon has
 accepted the requests: its callers cannot be killed."""
-import functools
-import json
+import concurrent.futures
+import http.client
 import os
 import pathlib
 import shutil
 import signal
 import socket
 import subprocess
-import tempfile
 
-import harness
-from harness import busybox_pod, check, wait_for
+import pytest
 
-harness.fetch_kubectl()
-if shutil.which("bindfs") is None or not os.path.exists("/dev/fuse"):
-    harness.skip("needs bindfs and /dev/fuse")
-harness.enter_namespace()
+import sandbox
+from common import SKIFF, run, wait_for
+from manifests import busybox_pod
+from nodes import Server
+from pods import KUBELET, claimed, host_path, local, pod_statistics, pod_with, start_pods, volume_and_claim
+from pods import wait_evicted, wait_logged
+
+pytestmark = pytest.mark.full  # it waits for the kubelet's timeouts
 MANY = range(4)  # more than the shared pool has threads
-HOME = pathlib.Path(tempfile.mkdtemp(prefix="skiff-e2e-fuse-"))
-FILES, HUNG, STUCK = HOME / "files", HOME / "hung", HOME / "stuck"
-daemons = []
-clients = []
-name_server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+HUNG, STUCK = pathlib.Path("/run/hung"), pathlib.Path("/run/stuck")
+NEW_PODS = [f"{kind}{i}" for kind in ("checked", "plain", "part", "local") for i in MANY]
+STUCK_PODS = [f"stuck{i}" for i in MANY]
+FS_GROUP = {"securityContext": {"fsGroup": 7}}
 
 
-class Node(harness.Cluster):
-    def remove(self):
-        for daemon in daemons + clients:  # which fails all requests
-            daemon.kill()
-            daemon.wait()
-        super().remove()
-        for point in (STUCK, HUNG):
-            subprocess.run(["umount", "-l", point], capture_output=True)
-        shutil.rmtree(HOME)
-
-
-node = Node(flags=["--snapshot-dir", str(HUNG / "snapshots")])
-
-
-def mount(source, point):
+def mount_fuse(source, point):
     point.mkdir()
-    daemons.append(
-        subprocess.Popen(["bindfs", "-f", "--multithreaded", "-o", "attr_timeout=0,entry_timeout=0", source, point])
-    )
-    wait_for(f"the mount {point}", lambda: os.path.ismount(point))
+    daemon = subprocess.Popen(["bindfs", "-f", "--multithreaded", "-o", "attr_timeout=0,entry_timeout=0", source, point])
+    wait_for(f"the mount {point}", point.is_mount)
+    return daemon
 
 
-def pod_with(name, source, script="sleep 1000", mount=None, container=None, **spec):
-    fields = {"volumeMounts": [{"name": "v", "mountPath": "/v", **(mount or {})}], **(container or {})}
-    return busybox_pod(name, script, fields, volumes=[{"name": "v", **source}], **spec)
+def bind_hung(point):
+    os.mkdir(point)
+    run("mount", "--bind", HUNG, point)
 
 
-def pod_with_local_volume(name, path, **spec):
-    common = {"storageClassName": "", "accessModes": ["ReadWriteOnce"]}
-    anywhere = {
-        "required": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "kubernetes.io/os", "operator": "Exists"}]}]}
-    }
-    return [
-        {
-            "apiVersion": "v1",
-            "kind": "PersistentVolume",
-            "metadata": {"name": name},
-            "spec": {**common, "capacity": {"storage": "1Mi"}, "local": {"path": str(path)}, "nodeAffinity": anywhere},
-        },
-        {
-            "apiVersion": "v1",
-            "kind": "PersistentVolumeClaim",
-            "metadata": {"name": name},
-            "spec": {**common, "volumeName": name, "resources": {"requests": {"storage": "1Mi"}}},
-        },
-        pod_with(name, {"persistentVolumeClaim": {"claimName": name}}, **spec),
-    ]
-
-
-@functools.cache
-def node_name():
-    return node.json("get", "nodes")["items"][0]["metadata"]["name"]
+def pod_with_local_volume(api, name, path, **spec):
+    api.create(*volume_and_claim(name, local(path)))
+    return pod_with(name, claimed(name), **spec)
 
 
 def provisioned_volume(name, path):
-    volume = pod_with_local_volume(name, path)[0]
-    volume["metadata"].update(labels={"skiff.io/node": node_name()}, finalizers=["skiff.io/local-path"])
+    volume, _ = volume_and_claim(name, local(path))
+    volume["metadata"].update(labels={"skiff.io/node": "node"}, finalizers=["skiff.io/local-path"])
     return volume
 
 
-def is_ready(*names):
-    node.kubectl("wait", "--for=condition=Ready", *[f"pod/{name}" for name in names], "--timeout=100s")
-
-
-def warned(names):
-    events = node.json("get", "events", "--field-selector=type=Warning")["items"]
-    missing = set(names) - {e["involvedObject"]["name"] for e in events if e["reason"] != "FailedScheduling"}
-    warned.missing = missing
-    return not missing
-
-
-def check_other_work_proceeds(name):
-    """Each of these blocks for ever if it shares threads with the blocked calls."""
-    node.kubectl("get", "--raw=/openapi/v2", "--request-timeout=60s")
-    (HOME / name).mkdir()
-    node.apply(*pod_with_local_volume(name, HOME / name, securityContext={"fsGroup": 7}))
-    is_ready(name)
-    assert node.kubectl("exec", name, "--", "echo", "in").stdout == "in\n", "exec"
-    node.kubectl("delete", "pod", name, "--timeout=60s")
-
-
-def start():
-    for i in MANY:
-        (FILES / f"d{i}").mkdir(parents=True)
-    mount(FILES, HUNG)
-    mount(HUNG, STUCK)
-    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/var/log"], check=True)
-    os.mkdir("/var/log/remote")
-    subprocess.run(["mount", "--bind", HUNG, "/var/log/remote"], check=True)
-    with open(FILES / "large.log", "wb") as log:
-        log.truncate(1 << 30)
-    name_server.bind(("127.0.0.53", 53))  # it never answers
-    (node.data / "resolv.conf").write_text("nameserver 127.0.0.53\noptions timeout:30 attempts:5\n")
-    subprocess.run(["mount", "--bind", node.data / "resolv.conf", "/etc/resolv.conf"], check=True)
-    node.start()
-    node.import_busybox()
-    wait_for("the ServiceAccount", lambda: node.kubectl("get", "sa", "default", ok=False).returncode == 0)
-    (HOME / "healthy").mkdir()
-    reader = "until test -e /tmp/go; do sleep 0.2; done; echo reading; cat /v/absent"
-    node.apply(
-        *pod_with_local_volume("healthy", HOME / "healthy"),
-        *(item for i in MANY for item in pod_with_local_volume(f"measured{i}", HUNG / f"d{i}")),
-        *(pod_with(f"stuck{i}", {"hostPath": {"path": str(STUCK / f"d{i}")}}, reader) for i in MANY),
-        pod_with("limited", {"emptyDir": {"sizeLimit": "1Mi"}}),
-    )
-    is_ready("healthy", "limited", *(f"{kind}{i}" for kind in ("measured", "stuck") for i in MANY))
-    # As a FUSE sidecar with Bidirectional propagation does.
-    inner = next(node.data.glob("kubelet/pods/*/volumes/kubernetes.io~empty-dir/v")) / "inner"
-    inner.mkdir()
-    subprocess.run(["mount", "--bind", HUNG, inner], check=True)
-
-
-NEW_PODS = [f"{kind}{i}" for kind in ("checked", "plain", "part", "local") for i in MANY]
-
-
-def request_of_kubelet(verb, path, *args):
-    url = f"/api/v1/nodes/{node_name()}/proxy/{path}"
-    kubectl = [harness.tools_dir() / "kubectl", "--kubeconfig", node.kubeconfig]
-    clients.append(
-        subprocess.Popen([*kubectl, verb, "--raw", url, *args], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
-    )
-    return clients[-1].stdout
-
-
-def stop_daemon_between_requests(daemon, point):
+def stop_between_requests(daemon):
     """The kernel cannot kill a thread whose request the daemon has already read, so the server could not exit."""
-    connections = HOME / "connections"
-    connections.mkdir()
-    waiting = connections / str(os.minor(point.stat().st_dev)) / "waiting"
+    connections = sandbox.directory()
+    run("mount", "-t", "fusectl", "fusectl", connections)
+    waiting = connections / str(os.minor(HUNG.stat().st_dev)) / "waiting"
 
     def stops_while_idle():
         daemon.send_signal(signal.SIGSTOP)
@@ -163,123 +63,140 @@ def stop_daemon_between_requests(daemon, point):
         if int(waiting.read_text()) == 0:
             return True
         daemon.send_signal(signal.SIGCONT)
-        return False
 
-    subprocess.run(["mount", "-t", "fusectl", "fusectl", connections], check=True)
-    try:
-        wait_for("an idle FUSE daemon", stops_while_idle, 60)
-    finally:
-        subprocess.run(["umount", connections], check=True)
+    wait_for("an idle FUSE daemon", stops_while_idle)
 
 
-def the_mount_hangs():
-    downloads = [request_of_kubelet("get", "logs/remote/large.log") for _ in MANY]
-    assert all(download.read(1) for download in downloads), "a log is not served"
-    stop_daemon_between_requests(daemons[0], HUNG)
-    for i, download in enumerate(downloads):
-        clients.append(subprocess.Popen(["cat"], stdin=download, stdout=subprocess.DEVNULL))
-        request_of_kubelet("create", f"images/import?path={HUNG}/{i}.tar", "-f", "/dev/null")
+@pytest.fixture(scope="module")
+def daemon():
+    if shutil.which("bindfs") is None or not os.path.exists("/dev/fuse"):
+        pytest.skip("needs bindfs and /dev/fuse")
+    files = sandbox.directory()
     for i in MANY:
-        node.kubectl("exec", f"stuck{i}", "--", "sh", "-c", "echo > /tmp/go")
-    node.kubectl("exec", "limited", "--", "busybox", "dd", "if=/dev/zero", "of=/v/file", "bs=1M", "count=2")
+        (files / f"d{i}").mkdir()
+    run("truncate", "--size=1G", files / "large.log")
+    daemon = mount_fuse(files, HUNG)
+    mount_fuse(HUNG, STUCK)
+    bind_hung("/var/log/remote")
+    yield daemon
+    daemon.kill()  # fails all requests, so that the server can stop
+
+
+@pytest.fixture(scope="module")
+def server(daemon):
+    server = Server("--snapshot-dir", HUNG / "snapshots", name="node")
+    resolver = server.write("resolv.conf", "nameserver 127.0.0.53\noptions timeout:30 attempts:5\n")
+    run("mount", "--bind", resolver, "/etc/resolv.conf")
+    with socket.socket(type=socket.SOCK_DGRAM) as name_server:
+        name_server.bind(("127.0.0.53", 53))  # it never answers
+        yield server.start_node()
+
+
+@pytest.fixture(scope="module")
+def api(server):
+    """Its pods start while the mount still responds."""
+    api, reader = server.api, "until test -e /tmp/go; do sleep 0.2; done; echo reading; cat /v/absent"
+    start_pods(
+        api,
+        pod_with_local_volume(api, "healthy", sandbox.directory()),
+        *(pod_with_local_volume(api, f"measured{i}", HUNG / f"d{i}") for i in MANY),
+        *(pod_with(f"stuck{i}", host_path(STUCK / f"d{i}"), reader) for i in MANY),
+        pod_with("limited", {"emptyDir": {"sizeLimit": "1Mi"}}),
+    )
+    # As a FUSE sidecar with Bidirectional propagation does.
+    bind_hung(next(server.data.glob("kubelet/pods/*/volumes/kubernetes.io~empty-dir/v")) / "inner")
+    return api
+
+
+@pytest.fixture(scope="module", autouse=True)
+def downloads(api, daemon):
+    """Stops the daemon, and starts work of every kind that blocks. Returns the futures of unfinished log downloads."""
+    responses = []
+    for connection in (api.connect() for _ in MANY):
+        connection.request("GET", f"{KUBELET}/logs/remote/large.log")
+        responses.append(connection.getresponse())
+        assert responses[-1].read(1) == b"\0"
+    stop_between_requests(daemon)
+    pool = concurrent.futures.ThreadPoolExecutor(2 * len(MANY))
+    futures = [pool.submit(response.read) for response in responses]
     for i in MANY:
-        wait_for("the blocked read", lambda: "reading" in node.kubectl("logs", f"stuck{i}").stdout)
-    node.apply(
-        *(
-            item
-            for i in MANY
-            for item in (
-                pod_with(f"checked{i}", {"hostPath": {"path": str(HUNG / f"new{i}"), "type": "DirectoryOrCreate"}}),
-                pod_with(f"plain{i}", {"hostPath": {"path": str(HUNG / f"d{i}")}}),
-                pod_with(f"part{i}", {"hostPath": {"path": str(HUNG)}}, mount={"subPath": f"d{i}"}),
-                *pod_with_local_volume(f"local{i}", HUNG / f"d{i}", securityContext={"fsGroup": 7}),
-                busybox_pod(f"pulling{i}", container={"image": f"registry{i}.test/app:1"}),
-            )
+        pool.submit(api.request, "POST", f"{KUBELET}/images/import?path={HUNG}/{i}.tar", timeout=900)
+        api.sh(f"stuck{i}", "echo > /tmp/go")
+    api.sh("limited", "busybox dd if=/dev/zero of=/v/file bs=1M count=2")
+    for i in MANY:
+        wait_logged(api, f"stuck{i}", "reading")
+        api.create(
+            pod_with(f"checked{i}", host_path(HUNG / f"new{i}", type="DirectoryOrCreate")),
+            pod_with(f"plain{i}", host_path(HUNG / f"d{i}")),
+            pod_with(f"part{i}", host_path(HUNG), mount={"subPath": f"d{i}"}),
+            pod_with_local_volume(api, f"local{i}", HUNG / f"d{i}", **FS_GROUP),
+            busybox_pod(f"pulling{i}", container={"image": f"registry{i}.test/app:1"}),
+            provisioned_volume(f"hung{i}", HUNG / f"d{i}"),
         )
-    )
-    node.apply(
-        *(provisioned_volume(f"hung{i}", HUNG / f"d{i}") for i in MANY), provisioned_volume("lost", HOME / "lost")
-    )
-    node.kubectl("delete", "pod", "--wait=false", *(f"stuck{i}" for i in MANY))
+    api.create(provisioned_volume("lost", sandbox.directory() / "lost"))
+    api.delete("pod", *STUCK_PODS, wait=False)
+    return futures
 
 
-def statistics_have_the_other_volumes():
-    name = node_name()
-    summary = json.loads(
-        node.kubectl("get", f"--raw=/api/v1/nodes/{name}/proxy/stats/summary", "--request-timeout=60s").stdout
-    )
-    measured = {pod["podRef"]["name"] for pod in summary["pods"] if pod.get("volume")}
-    assert measured == {"healthy"}
+def check_other_work_proceeds(api, name):
+    """Each of these blocks for ever if it shares threads with the blocked calls."""
+    api.text("/openapi/v2")
+    start_pods(api, pod_with_local_volume(api, name, sandbox.directory(), **FS_GROUP))
+    assert api.sh(name, "echo in") == "in\n"
+    api.delete("pod", name)
 
 
-def other_pods_go_on():
-    check_other_work_proceeds("second")
+def wait_for_warnings(api):
+    for name in NEW_PODS + STUCK_PODS:
+        api.wait_list("event", fieldSelector=f"involvedObject.name={name},type=Warning,reason!=FailedScheduling")
 
 
-def snapshots_and_imports_wait_alone():
-    commands = [["image", "import", HUNG / f"d{i}/image.tar"] for i in MANY] + [["snapshot", "save", HOME / "saved"]]
-    waiting = [
-        subprocess.Popen([node.skiff, *args, "--data-dir", node.data], stderr=subprocess.DEVNULL) for args in commands
-    ]
-    try:
-        check_other_work_proceeds("beside-imports")
-        check_other_work_proceeds("beside-snapshot")  # by now, all requests have arrived
-        assert all(process.poll() is None for process in waiting), "a command did not wait for the mount"
-    finally:
-        for process in waiting:
-            process.kill()
-            process.wait()
+def test_statistics_have_the_other_volumes(api):
+    measured = {name for name, pod in pod_statistics(api).items() if pod.get("volume")}
+    assert measured & set(api.names("pod")) == {"healthy"}
 
 
-def stalled_pods_get_events():
-    try:
-        wait_for("the Events", lambda: warned([*NEW_PODS, *(f"stuck{i}" for i in MANY)]), 40, 0.5)
-    except harness.Failure:
-        raise harness.Failure(f"no Warning for {sorted(warned.missing)}") from None
-    check_other_work_proceeds("third")
+def test_other_pods_run_before_and_after_the_stalled_ones_get_events(api):
+    check_other_work_proceeds(api, "before")
+    wait_for_warnings(api)
+    check_other_work_proceeds(api, "after")
 
 
-def limits_are_enforced_beside_a_hung_mount():
-    wait_for("the eviction", lambda: node.json("get", "pod", "limited")["status"].get("reason") == "Evicted", 40, 0.5)
+def check_commands_wait_alone(server):
+    commands = [["image", "import", HUNG / f"d{i}/image.tar"] for i in MANY]
+    commands.append(["snapshot", "save", server.files / "saved"])
+    waiting = [subprocess.Popen([SKIFF, *args, "--data-dir", server.data]) for args in commands]
+    check_other_work_proceeds(server.api, "beside-imports")
+    wait_for_warnings(server.api)
+    check_other_work_proceeds(server.api, "beside-snapshot")  # by now, all requests have arrived
+    for process in waiting:
+        assert process.poll() is None
+        process.kill()
 
 
-def other_volumes_are_checked():
-    wait_for("the annotation", lambda: '"missing"' in node.kubectl("get", "pv", "lost", "-o", "json").stdout, 40, 0.5)
+def test_limits_are_enforced_beside_a_hung_mount(api):
+    wait_evicted(api, "limited")
 
 
-def downloads_of_logs_fail():
-    wait_for("the end of the downloads", lambda: all(client.poll() for client in clients[: len(MANY)]))
+def test_other_volumes_are_checked(api):
+    api.wait("pv", "lost", lambda volume: "missing" in volume["metadata"]["annotations"].values())
 
 
-def stalled_pods_can_be_deleted():
-    node.kubectl("delete", "pod", "checked0", "plain0", "part0", "local0", "--timeout=60s")
+def test_downloads_of_logs_fail(downloads):
+    for download in downloads:
+        assert isinstance(download.exception(), (http.client.IncompleteRead, ConnectionError))
 
 
-def the_node_restarts():
-    node.stop(60)
-    assert node.process.returncode == 0, "the server did not stop in order"
-    node.start()
-    check_other_work_proceeds("fourth")
-
-
-def all_recover_with_the_mount():
-    daemons[0].send_signal(signal.SIGCONT)
-    is_ready(*(name for name in NEW_PODS if not name.endswith("0")))
-    wait_for("the removal of the stuck pods", lambda: "stuck" not in node.kubectl("get", "pods").stdout, 60, 0.5)
-
-
-STEPS = [
-    start,
-    the_mount_hangs,
-    statistics_have_the_other_volumes,
-    other_pods_go_on,
-    snapshots_and_imports_wait_alone,
-    stalled_pods_get_events,
-    limits_are_enforced_beside_a_hung_mount,
-    other_volumes_are_checked,
-    downloads_of_logs_fail,
-    stalled_pods_can_be_deleted,
-    the_node_restarts,
-    all_recover_with_the_mount,
-]
-raise SystemExit(harness.run_steps("hung_mounts", STEPS, node))
+@pytest.mark.isolated
+def test_node_with_blocked_commands_deletes_pods_restarts_and_recovers(server, api, daemon):
+    check_commands_wait_alone(server)
+    api.delete("pod", "checked0", "plain0", "part0", "local0")
+    server.stop(60)
+    server.start()
+    check_other_work_proceeds(api, "after-restart")
+    daemon.send_signal(signal.SIGCONT)
+    for name in NEW_PODS:
+        if not name.endswith("0"):
+            api.wait_ready(name)
+    for name in STUCK_PODS:
+        api.wait_gone("pod", name)

@@ -3,113 +3,90 @@ import concurrent.futures
 import http.server
 import json
 import os
-import subprocess
 import tarfile
 import threading
 
-import harness
-from harness import check
-from image_lab import BUSYBOX, ImageLab, directory, entry, layer, link
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-testbed = ImageLab()
+import sandbox
+from images import Registry, build, busybox_rootfs, digest, directory, entry, layer, layer_of, link
+from manifests import busybox_pod
+from pods import EMPTY_DIR, pull_secret, wait_container
 
-
-def start():
-    testbed.start()
-    harness.wait_for(
-        "the default ServiceAccount", lambda: testbed.kubectl("get", "sa", "default", ok=False).returncode == 0
-    )
+BUILT = "example.test/built:1"
 
 
-def repeated_layers():
-    a, b, empty = layer(entry("f", b"a ")), layer(entry("f", b"b "), entry("g", b"g ")), bytes(1024)
-    image = testbed.load(empty, a, b, empty, a, empty)
-    testbed.expect("a g a g", image, "cat /f /g /v/f /v/g", {"/v": {"image": {"reference": image}}})
+@pytest.fixture(scope="module")
+def registry():
+    return Registry(sandbox.directory())
 
 
-def implicit_directories():
-    top = layer(entry("tmp/x"), entry("home/app/y"), entry("late/z"), directory("late", 0o751))
-    for uid in (1000, 2000):  # the top layer is shared, the result is not
-        image = testbed.load(layer(directory("home/app", 0o750, uid), directory("late", 0o700)), top)
-        testbed.expect(
-            f"1777:0 750:{uid} 751:0 1777:0",
-            image,
-            "busybox stat -c %a:%u /tmp /home/app /late /v/tmp",
-            {"/v": {"image": {"reference": image}}},
-        )
-
-
-def passwd_across_layers():
-    store = layer(entry("store/passwd", b"app:x:1000:1000::/:/bin/sh\n"))
-    linked = layer(link("etc/passwd", "../store/passwd"))
-    testbed.expect("1000", testbed.load(store, linked, User="app"), "id -u")
-    testbed.expect("1000", testbed.load(store, layer(link("etc", "/store")), User="app"), "id -u")
-    for removal in ("store/.wh..wh..opq", ".wh.store"):
-        testbed.expect_refusal("unable to find user", testbed.load(store, linked, layer(entry(removal)), User="app"))
-
-
-def unusual_configurations():
-    testbed.expect("cleared", testbed.load(Entrypoint=[""], Cmd=["echo", "cleared"]), command=None)
-    testbed.expect(
-        "/tmp 7 /",
-        testbed.load(cmd=["sh", "-c", "echo $PWD $(id -u) $HOME"], workingdir="/tmp", user="7", env=["HOME="]),
-        command=None,
-    )
-
-
-def spellings_of_a_name():
-    testbed.load(layer(entry("f", b"old")), name="docker.io/x:1")
-    testbed.load(layer(entry("f", b"new")), name="docker.io/library/x:1")
-    for name in ("docker.io/x:1", "index.docker.io/x:1", "library/x:1", "x:1"):
-        testbed.expect("new", name, "cat /f")
-
-
-def buildah_image():
-    context = testbed.data / "context"
-    context.mkdir()
-    (context / "root.tar").write_bytes(BUSYBOX)
+@pytest.fixture(scope="module")
+def built(server):
+    """Imports an image from buildah, and returns its archive."""
+    context = sandbox.directory()
+    (context / "root.tar").write_bytes(busybox_rootfs())
     (context / "data.tar").write_bytes(layer(directory("var/data", 0o700, 1000), entry("var/data/seed")))
     (context / "Containerfile").write_text("FROM scratch\nADD root.tar data.tar /\nVOLUME /var/data /new\nUSER 1000\n")
-    subprocess.run(
-        [
-            "buildah",
-            "--root",
-            testbed.data / "buildah",
-            "--runroot",
-            testbed.data / "buildah-run",
-            "--storage-driver=vfs",
-            "bud",
-            "-q",
-            "--isolation=chroot",
-            "-t",
-            f"oci-archive:{testbed.data}/built.tar:example.test/built:1",
-            context,
-        ],
-        check=True,
-        stdout=subprocess.DEVNULL,
-    )
-    testbed.image("import", str(testbed.data / "built.tar"))
+    archive = build(context, BUILT)
+    server.skiff("image", "import", archive)
+    return archive
 
 
-def imported_digest():
-    with tarfile.open(testbed.data / "built.tar") as tar:
-        digest = json.load(tar.extractfile("index.json"))["manifests"][0]["digest"]
-    testbed.expect("1000", f"example.test/built:1@{digest}", "id -u")
-    testbed.expect_refusal("ErrImageNeverPull", "example.test/built:1@" + harness.digest(b"other"))
+def test_layers_can_repeat(server):
+    a, b, empty = layer_of(f=b"a "), layer_of(f=b"b ", g=b"g "), bytes(1024)
+    image = server.load(empty, a, b, empty, a, empty)
+    assert server.run_script(image, "cat /f /g /v/f /v/g", {"/v": {"image": {"reference": image}}}) == "a g a g"
 
 
-def volume_instruction():
-    image = "example.test/built:1"
-    for name in ("first", "second"):  # each container gets its own copy
-        testbed.expect(
-            f"{name} seed",
-            image,
-            f"echo > /var/data/{name}; ls /var/data",
-            securityContext={"readOnlyRootFilesystem": True},
-        )
-    testbed.expect("", image, "ls /var", {"/var": {"emptyDir": {}}})
+def test_implicit_directories_keep_the_attributes_of_lower_layers(server):
+    top = layer(entry("tmp/x"), entry("home/app/y"), entry("late/z"), directory("late", 0o751))
+    script = "busybox stat -c %a:%u /tmp /home/app /late /v/tmp"
+    for uid in 1000, 2000:  # the top layer is shared, the result is not
+        image = server.load(layer(directory("home/app", 0o750, uid), directory("late", 0o700)), top)
+        output = server.run_script(image, script, {"/v": {"image": {"reference": image}}})
+        assert output == f"1777:0 750:{uid} 751:0 1777:0"
+
+
+def test_passwd_is_resolved_across_layers(server):
+    def uid(*layers):
+        store = layer(entry("store/passwd", b"app:x:1000:1000::/:/bin/sh\n"))
+        return server.run_script(server.load(store, *layers, User="app"), "id -u")
+
+    linked = layer(link("etc/passwd", "../store/passwd"))
+    assert uid(linked) == uid(layer(link("etc", "/store"))) == "1000"
+    for removal in "store/.wh..wh..opq", ".wh.store":
+        assert "unable to find user" in uid(linked, layer(entry(removal)))
+
+
+def test_empty_entrypoint_is_ignored(server):
+    assert server.run_script(server.load(Entrypoint=[""], Cmd=["echo", "cleared"]), command=None) == "cleared"
+
+
+def test_configuration_can_have_lower_case_keys(server):
+    image = server.load(cmd=["sh", "-c", "echo $PWD $(id -u) $HOME"], workingdir="/tmp", user="7", env=["HOME="])
+    assert server.run_script(image, command=None) == "/tmp 7 /"
+
+
+def test_spellings_of_a_name_are_one_image(server):
+    server.load(layer_of(f=b"old"), name="docker.io/x:1")
+    server.load(layer_of(f=b"new"), name="docker.io/library/x:1")
+    for name in "docker.io/x:1", "index.docker.io/x:1", "library/x:1", "x:1":
+        assert server.run_script(name, "cat /f") == "new"
+
+
+def test_imported_image_has_its_digest(server, built):
+    with tarfile.open(built) as tar:
+        own = json.load(tar.extractfile("index.json"))["manifests"][0]["digest"]
+    assert server.run_script(f"{BUILT}@{own}", "id -u") == "1000"
+    assert "ErrImageNeverPull" in server.run_script(f"{BUILT}@{digest(b'other')}")
+
+
+def test_each_container_gets_a_copy_of_a_declared_volume(server, built):
+    for name in "first", "second":
+        script = f"echo > /var/data/{name}; ls /var/data"
+        assert server.run_script(BUILT, script, securityContext={"readOnlyRootFilesystem": True}) == f"{name} seed"
+    assert server.run_script(BUILT, "ls /var", {"/var": EMPTY_DIR}) == ""
 
 
 class Gateway(http.server.ThreadingHTTPServer):
@@ -143,91 +120,38 @@ class GatewayHandler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    def log_message(self, *args):
-        pass
+
+@pytest.mark.parametrize("name, token", [("storage", None), ("another-registry", "public")])
+def test_redirect_to_a_second_host_leaks_no_credentials(server, registry, name, token):
+    top = layer_of(f=name.encode())
+    registry.push(name, "1", ["true"], [busybox_rootfs(), top, top])
+    second = Gateway("127.0.0.1:5000", token)
+    first = Gateway(second.host, "private")
+    server.api.create(pull_secret(name, first.host))
+    spec = {"imagePullSecrets": [{"name": name}]}
+    assert server.run_script(f"{first.host}/{name}:1", "cat /f", spec=spec, imagePullPolicy="Always") == name
+    assert any(str(one).startswith("Basic") for one in first.authorizations)
+    assert second.authorizations <= {None, f"Bearer {token}"}
 
 
-def pull_through(name, token):
-    """Pulls with a password from a registry that redirects to a second host, which requires `token`."""
-    registry = harness.Registry(testbed.data)
-    try:
-        top = layer(entry("f", name.encode()))
-        registry.push(name, "1", ["true"], [BUSYBOX, top, top])
-        second = Gateway(f"127.0.0.1:{registry.port}", token)
-        first = Gateway(second.host, "private")
-        testbed.kubectl(
-            "create",
-            "secret",
-            "docker-registry",
-            name,
-            f"--docker-server={first.host}",
-            "--docker-username=user",
-            "--docker-password=password",
-        )
-        output = testbed.run(
-            f"{first.host}/{name}:1", "cat /f", spec={"imagePullSecrets": [{"name": name}]}, imagePullPolicy="Always"
-        )
-        assert any(str(a).startswith("Basic") for a in first.authorizations), "the password was not used"
-        assert second.authorizations <= {None, f"Bearer {token}"}, f"credentials leaked: {second.authorizations}"
-        assert output == name
-    finally:
-        registry.stop()
+def test_digest_does_not_move_the_tag(server, registry):
+    pinned = registry.push("pinned", "other", ["true"], [busybox_rootfs(), layer_of(f=b"pinned")])
+    name = server.load(layer_of(f=b"tagged"), name="127.0.0.1:5000/pinned:1")
+    for policy in "IfNotPresent", "Never":
+        assert server.run_script(f"{name}@{pinned}", "cat /f", imagePullPolicy=policy) == "pinned"
+    assert server.run_script(name, "cat /f") == "tagged"
 
 
-def redirect_to_storage():
-    pull_through("storage", None)
+def test_one_layer_is_pulled_concurrently(server, registry):
+    shared = layer_of(large=os.urandom(16 << 20))
+    for tag in "abcd":
+        registry.push("shared", tag, [tag], [shared])
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        list(pool.map(lambda tag: server.skiff("image", "pull", f"127.0.0.1:5000/shared:{tag}"), "abcd"))
 
 
-def redirect_to_another_registry():
-    pull_through("other", "public")
-
-
-def digest_does_not_move_the_tag():
-    registry = harness.Registry(testbed.data)
-    try:
-        name = f"127.0.0.1:{registry.port}/pinned:1"
-        digest = registry.push("pinned", "other", ["true"], [BUSYBOX, layer(entry("f", b"pinned"))])
-        testbed.load(layer(entry("f", b"tagged")), name=name)
-        for policy in ("IfNotPresent", "Never"):
-            testbed.expect("pinned", f"{name}@{digest}", "cat /f", imagePullPolicy=policy)
-        testbed.expect("tagged", name, "cat /f")
-    finally:
-        registry.stop()
-
-
-def concurrent_pulls_of_one_layer():
-    registry = harness.Registry(testbed.data)
-    try:
-        shared = layer(entry("large", os.urandom(16 << 20)))
-        for tag in "abcd":
-            registry.push("shared", tag, [tag], [shared])
-        with concurrent.futures.ThreadPoolExecutor(4) as pool:
-            list(pool.map(lambda tag: testbed.image("pull", f"127.0.0.1:{registry.port}/shared:{tag}"), "abcd"))
-    finally:
-        registry.stop()
-
-
-def import_after_the_pod_was_created():
-    testbed.kubectl("run", "early", "--image=late:1", "--image-pull-policy=Never", "--restart=Never")
-    harness.wait_for("the refusal", lambda: "ErrImageNeverPull" in testbed.kubectl("get", "pod", "early").stdout)
-    testbed.load(name="late:1")
-    testbed.kubectl("wait", "pod/early", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=30s")
-
-
-STEPS = [
-    start,
-    repeated_layers,
-    implicit_directories,
-    passwd_across_layers,
-    unusual_configurations,
-    spellings_of_a_name,
-    buildah_image,
-    imported_digest,
-    volume_instruction,
-    redirect_to_storage,
-    redirect_to_another_registry,
-    digest_does_not_move_the_tag,
-    concurrent_pulls_of_one_layer,
-    import_after_the_pod_was_created,
-]
-raise SystemExit(harness.run_steps("image_formats", STEPS, testbed))
+def test_waiting_pod_starts_after_the_import(server, api):
+    api.create(busybox_pod("early", "true", {"image": "late:1", "imagePullPolicy": "Never"}, restartPolicy="Never"))
+    wait_container(api, "early", lambda status: status["state"]["waiting"]["reason"] == "ErrImageNeverPull")
+    server.load(name="late:1")
+    api.wait_phase("early", "Succeeded", seconds=30)

@@ -1,6 +1,6 @@
 """A container sees the same files and runs as the same user as with containerd, as root and rootless.
 
-tests/e2e/run image_parity [FIRST_SEED COUNT] compares that many generated images instead of the default set.
+tests/e2e/run image_parity -k generated --image-seeds=FIRST,COUNT compares other generated images.
 
 The reference is containerd's default snapshotter, overlayfs. The native snapshotter is used for the few layers that
 overlayfs rejects or unpacks contrary to the OCI image specification."""
@@ -12,24 +12,29 @@ import random
 import stat
 import struct
 import subprocess
-import sys
 import tarfile
 
-import harness
+import pytest
+
+import sandbox
+from common import text_of, wait_for
 from containerd import Containerd
-from harness import check, wait_for
-from image_lab import BUSYBOX, ImageLab, RootlessLab, Testbeds, directory, entry, hard_link, layer, link, process_with
+from images import build, busybox_rootfs, directory, docker_archive, entry, hard_link, layer, link
+from manifests import busybox_pod
+from node_state import process_with
+from pods import start_pods
+from rootless_node import RootlessNode
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-reference, as_root, rootless = Containerd(), ImageLab(), RootlessLab()
-
+pytestmark = pytest.mark.full
 PASSWD = b"root:x:0:0::/root:/bin/sh\n# comment\napp:x:1000:1001::/home/app:/bin/sh\nagain:x:1000:5::/other:/bin/sh\n"
 # Both names of UID 1000 have the same groups, because ctr looks them up by UID and containerd's CRI by name.
 GROUP = b"root:x:0:root\napp:x:1001:\nlogs:x:7:other,app,again\nstaff:x:50:app,again,root\n"
-BASE = [BUSYBOX, layer(directory("etc"), entry("etc/passwd", PASSWD), entry("etc/group", GROUP))]
 NET_RAW = struct.pack("<5I", 0x02000001, 1 << 13, 0, 0, 0)
 NAMES = ["a", "b", "c", "e\u0301", "\u00e9", "\udcff x", "L" * 110]
+
+
+def base():
+    return [busybox_rootfs(), layer(directory("etc"), entry("etc/passwd", PASSWD), entry("etc/group", GROUP))]
 
 
 def xattrs(values):
@@ -116,7 +121,7 @@ def random_image(seed):
     if rng.random() < 0.3:
         layers.append(rng.choice(layers))
     user = rng.choice(["", "app", "again", "1000", "2000", "1000:7", "again:logs", "0:50"])
-    return {"layers": BASE + layers, "User": user, "WorkingDir": rng.choice(["", "/www", "/new/directory"])}
+    return {"layers": base() + layers, "User": user, "WorkingDir": rng.choice(["", "/www", "/new/directory"])}
 
 
 def special_images():
@@ -125,7 +130,7 @@ def special_images():
     acl = struct.pack("<I", 2) + b"".join(
         struct.pack("<HHi", *e) for e in ((1, 6, -1), (2, 4, 0), (4, 0, -1), (16, 4, -1), (32, 0, -1))
     )
-    sparse = pathlib.Path(as_root.data / "sparse")
+    sparse = sandbox.directory() / "sparse"
     with open(sparse, "wb") as file:
         file.seek(100_000)
         file.write(b"data")
@@ -159,13 +164,13 @@ def special_images():
         ],
     }
     return {
-        **{name: {"layers": BASE + layers} for name, layers in cases.items()},
-        **{name: {"layers": BASE + layers, "snapshotter": "native"} for name, layers in native.items()},
-        "lowest-whiteout": {"layers": [layer(entry("d/.wh.x"), entry("d/f")), *BASE]},
-        "own-group": {"layers": BASE, "User": "0:50"},
-        "second-name": {"layers": BASE, "User": "again"},
+        **{name: {"layers": base() + layers} for name, layers in cases.items()},
+        **{name: {"layers": base() + layers, "snapshotter": "native"} for name, layers in native.items()},
+        "lowest-whiteout": {"layers": [layer(entry("d/.wh.x"), entry("d/f")), *base()]},
+        "own-group": {"layers": base(), "User": "0:50"},
+        "second-name": {"layers": base(), "User": "again"},
         "many-groups": {
-            "layers": BASE + [layer(entry("etc/group", b"".join(b"g%d:x:%d:app\n" % (n, n) for n in range(1, 300))))],
+            "layers": base() + [layer(entry("etc/group", b"".join(b"g%d:x:%d:app\n" % (n, n) for n in range(1, 300))))],
             "User": "app",
         },
     }
@@ -207,80 +212,77 @@ def view(pid, from_host=lambda number: number, listed_whiteouts=False):
     return seen
 
 
-def compare(archives):
-    """`archives` maps names to an archive of example.test/NAME:1 and a snapshotter. Returns how many containerd ran."""
-    expected = {}
+@pytest.fixture(scope="module")
+def reference():
+    return Containerd()
+
+
+@pytest.fixture(scope="module")
+def rootless():
+    return RootlessNode()
+
+
+def views_in_containerd(reference, archives):
+    views = {}
     for name, (archive, snapshotter) in archives.items():
         pid = reference.run(archive, f"example.test/{name}:1", snapshotter)
         if isinstance(pid, int):
-            wait_for(
-                "containerd's process", lambda: pathlib.Path(f"/proc/{pid}/cmdline").read_bytes().startswith(b"sleep")
-            )
-            expected[name] = view(pid, listed_whiteouts=True)
+            wait_for("containerd's process", lambda: text_of(f"/proc/{pid}/cmdline").startswith("sleep"))
+            views[name] = view(pid, listed_whiteouts=True)
         else:
-            print(f"     containerd rejects {name}: {pid[-100:]}")
+            print(f"containerd rejects {name}: {pid[-100:]}")
     reference.remove_containers()
-    differences = []
-    for label, testbed in (("root", as_root), ("rootless", rootless)):
-        # The argument identifies the process.
-        commands = {name: ["sleep", f"{os.getpid()}{next(testbed.numbers):03}"] for name in expected}
-        for name in expected:
-            testbed.image("import", str(archives[name][0]))
-        pod = f"pod{next(testbed.numbers)}"
-        testbed.create_pod(
-            pod,
-            containers=[
-                {"name": name, "image": f"example.test/{name}:1", "command": commands[name]} for name in expected
-            ],
-        )
-        testbed.wait_until_ready(pod)
-        from_host = {testbed.host_id(n): n for n in range(65536)}.get
-        for name, wanted in expected.items():
-            actual = view(wait_for(name, lambda: process_with(*commands[name])), from_host)
-            if testbed is rootless:  # cannot create devices
-                wanted = {
-                    path: item for path, item in wanted.items() if not (isinstance(item, dict) and item.get("device"))
-                }
-            differences += [
-                f"{name} as {label}: {key!a}\n  containerd: {wanted.get(key)!a}\n  skiff:      {actual.get(key)!a}"
-                for key in sorted({*wanted, *actual})
-                if wanted.get(key) != actual.get(key)
-            ]
-        testbed.kubectl("delete", "pod", pod, "--wait=false")
-    assert not differences, f"{len(differences)} differences:\n" + "\n".join(differences[:30])
-    return len(expected)
+    return views
 
 
-def compare_images(images):
-    archives = {}
-    for name, settings in images.items():
-        archives[name] = rootless.data / f"{name}.tar", settings.pop("snapshotter", "overlayfs")
-        harness.docker_archive(archives[name][0], f"example.test/{name}:1", ["sleep", "9999"], **settings)
-    try:
-        return compare(archives)
-    finally:
+def views_in_skiff(node, archives, **options):
+    commands = {name: ["sleep", f"1000{number}"] for number, name in enumerate(archives)}  # to identify the processes
+    for archive in archives.values():
+        archive.parent.chmod(0o755)
+        node.skiff("image", "import", archive)
+    containers = [{"name": name, "image": f"example.test/{name}:1", "command": commands[name]} for name in archives]
+    start_pods(node.api, busybox_pod("pod", containers=containers, automountServiceAccountToken=False))
+    views = {name: view(wait_for(name, lambda: process_with(*commands[name])), **options) for name in archives}
+    node.api.delete("pod", "pod", gracePeriodSeconds=1)
+    return views
+
+
+@pytest.fixture
+def compare(reference, server, rootless):
+    """A function that takes an archive of example.test/NAME:1 and a snapshotter by NAME. It returns how many containerd ran."""
+
+    def compare(archives):
+        expected = views_in_containerd(reference, archives)
+        accepted = {name: archives[name][0] for name in expected}
+        for name, actual in views_in_skiff(server, accepted).items():
+            assert actual == expected[name], f"{name} as root"
+        for name, actual in views_in_skiff(rootless, accepted, from_host=rootless.id_in_container).items():
+            devices = {path for path, item in expected[name].items() if isinstance(item, dict) and item.get("device")}
+            assert actual == {key: expected[name][key] for key in expected[name].keys() - devices}, f"{name} rootless"
         for archive, _ in archives.values():
             archive.unlink()
+        return len(expected)
+
+    return compare
 
 
-def start():
-    reference.start()
-    for testbed in (as_root, rootless):
-        testbed.start()
-        testbed.wait_for_service_account()
+def write_archives(images):
+    archives, place = {}, sandbox.directory()
+    for name, settings in images.items():
+        archives[name] = place / f"{name}.tar", settings.pop("snapshotter", "overlayfs")
+        docker_archive(archives[name][0], f"example.test/{name}:1", ["sleep", "9999"], **settings)
+    return archives
 
 
-def special_cases():
+def test_special_cases_agree(compare):
     images = special_images()
-    assert compare_images(images) == len(images), "containerd rejected a special case"
+    assert compare(write_archives(images)) == len(images)
 
 
-def built_by_buildah():
-    context = as_root.data / "context"
-    context.mkdir()
-    for number, data in enumerate(BASE):
-        (context / f"{number}.tar.gz").write_bytes(gzip.compress(data, 1))
-    (context / "Containerfile").write_text(
+def test_image_from_buildah_agrees(compare, tmp_path):
+    for number, data in enumerate(base()):
+        (tmp_path / f"{number}.tar.gz").write_bytes(gzip.compress(data, 1))
+    (tmp_path / "Containerfile").write_text(
         """FROM scratch
 ADD 0.tar.gz 1.tar.gz /
 RUN busybox mkdir -p /usr/lib/x /old/sub && echo a > /usr/lib/x/f && busybox ln /usr/lib/x/f /twin && busybox ln -s usr/lib /lib
@@ -291,43 +293,12 @@ USER app
 CMD ["sleep", "9999"]
 """
     )
-    archive = rootless.data / "built.tar"
-    # RUN mounts /sys, so it needs a mount namespace of its own.
-    done = subprocess.run(
-        [
-            "unshare",
-            "--mount",
-            "buildah",
-            "--root",
-            context / "../buildah",
-            "--runroot",
-            context / "../buildah-run",
-            "--storage-driver=vfs",
-            "bud",
-            "-q",
-            "--layers",
-            "--isolation=chroot",
-            "-t",
-            f"oci-archive:{archive}:example.test/built:1",
-            context,
-        ],
-        capture_output=True,
-        text=True,
-    )
-    assert done.returncode == 0, done.stderr
-    assert compare({"built": (archive, "overlayfs")}) == 1, "containerd rejected the image"
+    assert compare({"built": (build(tmp_path, "example.test/built:1", "--layers"), "overlayfs")}) == 1
 
 
-def generated_images():
-    first, count = map(int, sys.argv[1:] or (1, 8))
-    seeds = range(first, first + count)
-    compared = sum(
-        compare_images({f"seed-{seed}": random_image(seed) for seed in seeds[at : at + 20]})
-        for at in range(0, count, 20)
-    )
-    print(f"     compared {compared} of {count} images")
+def test_generated_images_agree(compare, pytestconfig):
+    first, count = map(int, pytestconfig.option.image_seeds.split(","))
+    seeds, compared = range(first, first + count), 0
+    for at in range(0, count, 20):
+        compared += compare(write_archives({f"seed-{seed}": random_image(seed) for seed in seeds[at : at + 20]}))
     assert compared * 3 >= count, "containerd rejected too many of the images"
-
-
-STEPS = [start, generated_images] if sys.argv[1:] else [start, special_cases, built_by_buildah, generated_images]
-raise SystemExit(harness.run_steps("image_parity", STEPS, Testbeds([reference, as_root, rootless])))

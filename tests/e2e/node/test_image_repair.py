@@ -2,119 +2,123 @@
 import os
 import shutil
 
-import harness
-from harness import check, wait_for
-from image_lab import BUSYBOX, ImageLab, entry, hard_link, layer
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-testbed = ImageLab()
-IMAGES = testbed.data / "images"
-TOP = layer(entry("d/f", b"good"))
-LAYERS = [TOP, layer(hard_link("twin", "d/f"))]
-TOP_PATH = IMAGES / "layers" / harness.digest(TOP).removeprefix("sha256:")
-FILE = TOP_PATH / "d/f"
+import sandbox
+from common import wait_for
+from images import Registry, busybox_rootfs, digest, entry, hard_link, image_config, layer, preload
+from manifests import busybox_pod
+from nodes import Server
+from pods import start_pods, wait_output
+
+PULLED = "127.0.0.1:5000/app:1"
 
 
-def flip_bytes():
+def flip_bytes(file):
     """Changes the content only, as a failing disk does."""
-    before = FILE.stat()
-    FILE.write_bytes(b"evil")
-    os.utime(FILE, ns=(before.st_atime_ns, before.st_mtime_ns))
+    before = file.stat()
+    file.write_bytes(b"evil")
+    os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
 
 
-DAMAGE = [
-    lambda: FILE.write_bytes(b""),
-    FILE.unlink,
-    lambda: FILE.chmod(0),
-    lambda: shutil.rmtree(TOP_PATH),
-    flip_bytes,
-]
+DAMAGE = {
+    "emptied": lambda file: file.write_bytes(b""),
+    "removed": lambda file: file.unlink(),
+    "mode": lambda file: file.chmod(0),
+    "whole-layer": lambda file: shutil.rmtree(file.parents[1]),
+    "content": flip_bytes,
+}
 
 
-def check_repaired():
-    assert FILE.exists() and FILE.read_bytes() == b"good" and FILE.stat().st_mode & 0o777 == 0o644, "the layer is still damaged"
+def layers():
+    return [layer(entry("d/f", b"good")), layer(hard_link("twin", "d/f"))]
 
 
-def start():
-    (testbed.data / "preload").mkdir()
-    harness.docker_archive(testbed.data / "preload/first.tar", "preloaded:1", ["true"])
-    testbed.start()
-    testbed.wait_for_service_account()
-    testbed.load(*LAYERS, name="app:1")
-    testbed.create_pod("running", containers=[{"name": "c", "image": "app:1", "command": ["sleep", "1000"]}])
-    testbed.wait_until_ready("running")
+@pytest.fixture(scope="module")
+def server():
+    server = Server()
+    preload(server, "preloaded:1")
+    server.start_node().load(*layers(), name="app:1")
+    start_pods(server.api, busybox_pod("running", container={"image": "app:1"}))
+    return server
 
 
-def import_repairs():
-    inode = TOP_PATH.stat().st_ino
-    testbed.load(*LAYERS, name="app:1")
-    assert TOP_PATH.stat().st_ino == inode, "an intact layer was replaced"
-    (TOP_PATH / "extra").touch()
-    testbed.load(*LAYERS, name="app:1")
-    assert not (TOP_PATH / "extra").exists(), "the layer is still damaged"
-    testbed.stop()
-    testbed.start()
-    wait_for(
-        "the running container's files",
-        lambda: testbed.kubectl("exec", "running", "--", "cat", "/d/f", ok=False).stdout == "good",
-    )
-    for damage in DAMAGE:
-        damage()
-        testbed.load(*LAYERS, name="app:1")
-        check_repaired()
-    testbed.expect("goodgood", "app:1", "cat /d/f /twin")
+@pytest.fixture(scope="module")
+def registry():
+    Registry(sandbox.directory()).push("app", "1", ["true"], [busybox_rootfs(), *layers()])
 
 
-def pull_repairs():
-    registry = harness.Registry(testbed.data)
-    try:
-        name = f"127.0.0.1:{registry.port}/app:1"
-        registry.push("app", "1", ["true"], [BUSYBOX, *LAYERS])
-        for damage in DAMAGE:
-            damage()
-            testbed.image("pull", name)
-            check_repaired()
-        DAMAGE[0]()
-        testbed.expect("goodgood", name, "cat /d/f /twin", imagePullPolicy="Always")
-        testbed.stop()
-        shutil.rmtree(TOP_PATH)
-        testbed.start()
-        testbed.expect("goodgood", name, "cat /d/f /twin", imagePullPolicy="IfNotPresent")
-    finally:
-        registry.stop()
+@pytest.fixture
+def unpacked(server):
+    return server.data / "images/layers" / digest(layers()[0]).removeprefix("sha256:")
 
 
-def restart_with(content, *files):
-    testbed.stop()
-    layers, warnings = set((IMAGES / "layers").iterdir()), testbed.log_file.read_text().count("image index is damaged")
+def test_only_a_damaged_layer_is_replaced_and_its_containers_keep_their_files(server, api, unpacked):
+    start_pods(api, busybox_pod("user", container={"image": "app:1"}))
+    inode = unpacked.stat().st_ino
+    server.load(*layers(), name="app:1")
+    assert unpacked.stat().st_ino == inode
+    (unpacked / "extra").touch()
+    server.load(*layers(), name="app:1")
+    assert not (unpacked / "extra").exists()
+    server.restart()
+    wait_output(api, "user", "cat /d/f", "good")
+
+
+@pytest.mark.parametrize("damage", DAMAGE)
+@pytest.mark.parametrize("command", ["import", pytest.param("pull", marks=pytest.mark.full)])
+def test_command_repairs_a_layer(server, registry, unpacked, command, damage):
+    file = unpacked / "d/f"
+    DAMAGE[damage](file)
+    if command == "import":
+        server.load(*layers(), name="app:1")
+    else:
+        server.skiff("image", "pull", PULLED)
+    assert (file.read_bytes(), file.stat().st_mode & 0o777) == (b"good", 0o644)
+    assert server.run_script("app:1", "cat /d/f /twin") == "goodgood"
+
+
+def test_pull_for_a_pod_repairs_a_layer(server, registry, unpacked):
+    server.skiff("image", "pull", PULLED)
+    (unpacked / "d/f").write_bytes(b"")
+    assert server.run_script(PULLED, "cat /d/f /twin", imagePullPolicy="Always") == "goodgood"
+    server.stop()
+    shutil.rmtree(unpacked)
+    server.start()
+    assert server.run_script(PULLED, "cat /d/f /twin", imagePullPolicy="IfNotPresent") == "goodgood"
+    server.load(*layers(), name="app:1")
+
+
+def check_restarts_keep_the_layers(server, damage, *files):
+    server.stop()
+    images, warning = server.data / "images", "image index is damaged"
+    before, warnings = set(images.glob("layers/*")), server.log().count(warning)
     for name in files:
-        (IMAGES / name).unlink() if content is None else (IMAGES / name).write_bytes(content)
-    for _ in range(2):  # the first start must not make them garbage for the second
-        testbed.start()
-        wait_for("the image store", lambda: testbed.image("ls", ok=False).returncode == 0)
-        testbed.stop()
-    testbed.start()
-    assert set((IMAGES / "layers").iterdir()) == layers, f"layers were deleted with an index of {content!r}"
-    assert testbed.log_file.read_text().count("image index is damaged") == warnings + 1, "expected one warning"
+        damage(images / name)
+    for _ in range(3):  # one start must not make them garbage for the next
+        server.restart()
+        wait_for("the image store", lambda: server.skiff("image", "ls", ok=False).returncode == 0)
+    assert set(images.glob("layers/*")) == before
+    assert server.log().count(warning) == warnings + 1
 
 
-def damaged_index():
-    testbed.load(*LAYERS, name="app:1")
-    for content in (b"", None, b'{"version":1}', (IMAGES / "index.json").read_bytes()[:200]):
-        restart_with(content, "index.json")
-    testbed.expect("good", "app:1", "cat /twin")
-
-
-def damaged_index_and_copy():
-    restart_with(bytes(100), "index.json", "index.json.copy")
-    testbed.image("tag", harness.digest(harness.image_config([BUSYBOX, *LAYERS], ["true"])), "recovered:1")
-    testbed.expect("good", "recovered:1", "cat /twin")
-    testbed.expect("", "preloaded:1")
-
-
-raise SystemExit(
-    harness.run_steps(
-        "image_repair", [start, import_repairs, pull_repairs, damaged_index, damaged_index_and_copy], testbed
-    )
+@pytest.mark.parametrize(
+    "damage",
+    [
+        pytest.param(DAMAGE["emptied"], id="emptied"),
+        pytest.param(DAMAGE["removed"], id="removed", marks=pytest.mark.full),
+        pytest.param(lambda file: file.write_text('{"version":1}'), id="no-images", marks=pytest.mark.full),
+        pytest.param(lambda file: os.truncate(file, 200), id="truncated", marks=pytest.mark.full),
+    ],
 )
+def test_damaged_index_is_restored_from_its_copy(server, damage):
+    check_restarts_keep_the_layers(server, damage, "index.json")
+    assert server.run_script("app:1", "cat /twin") == "good"
+
+
+@pytest.mark.isolated
+def test_images_are_recovered_without_the_index_and_its_copy(server):
+    check_restarts_keep_the_layers(server, lambda file: file.write_bytes(bytes(100)), "index.json", "index.json.copy")
+    server.skiff("image", "tag", digest(image_config([busybox_rootfs(), *layers()], ["true"])), "recovered:1")
+    assert server.run_script("recovered:1", "cat /twin") == "good"
+    assert server.run_script("preloaded:1") == ""

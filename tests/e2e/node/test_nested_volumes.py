@@ -1,23 +1,9 @@
 """Mounts inside ConfigMap, Secret, projected and downward API volumes, before and after these are updated."""
-import json
-import sys
+import pytest
 
-import harness
-from harness import Cluster, check, wait_for
-from image_lab import BUSYBOX, directory, layer, link
-
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = Cluster()
-IMAGE = "busybox:e2e"
-
-
-def start_server():
-    (cluster.data / "preload").mkdir()
-    harness.docker_archive(cluster.data / "preload" / "busybox.tar", IMAGE, ["sleep", "1000"])
-    cluster.start()
-    cluster.wait_for_node()
-
+from images import directory, layer, link
+from manifests import busybox_pod, manifest
+from pods import add_ephemeral, container, mounted, start_pods, wait_output
 
 PATHS = ("key", "hidden", "dir/key")
 ITEMS = [{"key": "k", "path": path} for path in PATHS]
@@ -27,171 +13,74 @@ OUTER = {
     "projected": {"sources": [{"configMap": {"name": "outer", "items": ITEMS}}]},
     "downwardAPI": {"items": [{"path": path, "fieldRef": {"fieldPath": "metadata.labels['k']"}} for path in PATHS]},
 }
-PODS = [kind.lower() for kind in OUTER]
+INNER = {"name": "inner", "configMap": {"name": "inner"}}
 
 
-def container(name, *mounts, **fields):
-    """Each mount is (volume, path) or (volume, path, subPath). The outer volume is listed last."""
-    return {
-        "name": name,
-        "image": IMAGE,
-        **fields,
-        "volumeMounts": [dict(zip(("name", "mountPath", "subPath"), m)) for m in (*mounts, ("outer", "/c/"))],
-    }
+def write_outer(api, value):
+    api.apply(manifest("ConfigMap", "outer", data={"k": value}), manifest("Secret", "outer", stringData={"k": value}))
 
 
-def read(pod, name, *paths):
-    return cluster.kubectl("exec", pod, "-c", name, "--", "cat", *paths, ok=False).stdout
+@pytest.fixture(autouse=True)
+def sources(api):
+    api.create(manifest("ConfigMap", "inner", data={"k": "i"}))
+    write_outer(api, "old")
 
 
-def check_files(value):
-    for pod in PODS:
-        wait_for(f"{value} in {pod}", lambda: read(pod, "plain", "/c/key", "/c/hidden", "/c/dir/key") == value * 3)
-        seen = read(
-            pod,
-            "main",
-            "/c/key",
-            "/c/dir/key",
-            "/c/d/k",
-            "/c/a/b/c/k",
-            "/c/a/b/c/e/k",
-            "/c/dir/d/k",
-            "/c/file",
-            "/c/hidden",
-        )
-        assert seen == value * 2 + "i" * 6, f"{pod}: {seen}"
+def nesting(name, *mounts, **fields):
+    """The outer volume is listed last."""
+    return container(name, volumeMounts=[*mounts, mounted("/c/", "outer")], **fields)
 
 
-def containers_start():
-    cluster.kubectl("create", "configmap", "inner", "--from-literal=k=i")
-    cluster.kubectl("create", "configmap", "outer", "--from-literal=k=old")
-    cluster.kubectl("create", "secret", "generic", "outer", "--from-literal=k=old")
-    for kind, source in OUTER.items():
-        cluster.kubectl(
-            "create",
-            "-f",
-            "-",
-            stdin=json.dumps(
-                {
-                    "apiVersion": "v1",
-                    "kind": "Pod",
-                    "metadata": {"name": kind.lower(), "labels": {"k": "old"}},
-                    "spec": {
-                        "securityContext": {"runAsUser": 1000},
-                        "volumes": [
-                            {"name": "outer", kind: source},
-                            {"name": "inner", "configMap": {"name": "inner"}},
-                            {"name": "empty", "emptyDir": {}},
-                        ],
-                        "initContainers": [
-                            container("init", ("empty", "/c/init"), command=["sh", "-c", "echo -n i > /c/init/k"])
-                        ],
-                        "containers": [
-                            container(
-                                "main",
-                                ("empty", "/c/d"),
-                                ("inner", "/c/a/b/c"),
-                                ("empty", "/c/a/b/c/e"),
-                                ("empty", "/c/dir/d"),
-                                ("inner", "/c/file", "k"),
-                                ("empty", "/c/hidden", "k"),
-                                terminationMessagePath="/c/message",
-                            ),
-                            container("plain", ("outer", "/sub", "dir"), ("inner", "/sub/file", "k")),
-                        ],
-                    },
-                }
-            ),
-        )
-    cluster.kubectl("wait", "--for=condition=Ready", "pod", *PODS, "--timeout=30s")
-    check_files("old")
-    for pod in PODS:
-        assert read(pod, "plain", "/sub/key", "/sub/file") == "oldi", f"{pod}: wrong content in the subPath mount"
+def check_files(api, value):
+    wait_output(api, "pod", "cat /c/key /c/hidden /c/dir/key", value * 3, seconds=30, container="plain")
+    script = "cd /c; cat key dir/key d/k a/b/c/k a/b/c/e/k dir/d/k file hidden"
+    assert api.sh("pod", script, container="main") == value * 2 + "i" * 6
 
 
-def mounts_survive_updates():
-    cluster.kubectl("patch", "configmap", "outer", "-p", '{"data": {"k": "new"}}')
-    cluster.kubectl("patch", "secret", "outer", "-p", '{"stringData": {"k": "new"}}')
-    cluster.kubectl("label", "pod", *PODS, "k=new", "--overwrite")
-    check_files("new")
-
-
-def ephemeral_container_starts():
-    cluster.kubectl(
-        "patch",
+@pytest.mark.parametrize("kind", OUTER)
+def test_nested_mounts_survive_an_update_and_can_be_added_after_it(api, kind):
+    main = nesting(
+        "main",
+        mounted("/c/d", "empty"),
+        mounted("/c/a/b/c", "inner"),
+        mounted("/c/a/b/c/e", "empty"),
+        mounted("/c/dir/d", "empty"),
+        mounted("/c/file", "inner", subPath="k"),
+        mounted("/c/hidden", "empty", subPath="k"),
+        terminationMessagePath="/c/message",
+    )
+    plain = nesting("plain", mounted("/sub", "outer", subPath="dir"), mounted("/sub/file", "inner", subPath="k"))
+    pod = busybox_pod(
         "pod",
-        "secret",
-        "--subresource=ephemeralcontainers",
-        "-p",
-        json.dumps({"spec": {"ephemeralContainers": [container("debug", ("empty", "/c/debug"))]}}),
+        metadata={"labels": {"k": "old"}},
+        securityContext={"runAsUser": 1000},
+        volumes=[{"name": "outer", kind: OUTER[kind]}, INNER, {"name": "empty", "emptyDir": {}}],
+        initContainers=[nesting("init", mounted("/c/init", "empty"), script="echo -n i > /c/init/k")],
+        containers=[main, plain],
     )
-    wait_for("its nested mount", lambda: read("secret", "debug", "/c/debug/k") == "i")
+    start_pods(api, pod)
+    check_files(api, "old")
+    assert api.sh("pod", "cat /sub/key /sub/file", container="plain") == "oldi"
+    write_outer(api, "new")
+    api.patch("pod", "pod", {"metadata": {"labels": {"k": "new"}}})
+    check_files(api, "new")
+    add_ephemeral(api, "pod", nesting("debug", mounted("/c/debug", "empty")))
+    wait_output(api, "pod", "cat /c/debug/k", "i", container="debug")
 
 
-def volume_at_etc():
-    for name, host_network in (("etc", False), ("etc-host", True)):
-        cluster.kubectl(
-            "create",
-            "-f",
-            "-",
-            stdin=json.dumps(
-                {
-                    "apiVersion": "v1",
-                    "kind": "Pod",
-                    "metadata": {"name": name},
-                    "spec": {
-                        "hostNetwork": host_network,
-                        "volumes": [{"name": "outer", "configMap": {"name": "inner"}}],
-                        "containers": [container("main", ("outer", "/etc"))],
-                    },
-                }
-            ),
-        )
-        wait_for(f"the ConfigMap in {name}", lambda: read(name, "main", "/etc/k") == "i")
-    assert read("etc", "main", "/etc/hostname").strip() == "etc", "/etc/hostname is not the pod's"
+def test_volume_can_replace_etc(api):
+    mounts = {"volumeMounts": [mounted("/etc", "inner"), mounted("/c/", "inner")]}
+    for name in "own", "host":
+        start_pods(api, busybox_pod(name, container=mounts, volumes=[INNER], hostNetwork=name == "host"))
+        assert api.sh(name, "cat /etc/k") == "i"
+    assert api.sh("own", "cat /etc/hostname").strip() == "own"
 
 
-def nested_through_symlinks():
-    archive = cluster.data / "links.tar"
+def test_mounts_are_nested_through_symlinks(server, api):
     links = layer(directory("run"), link("var/run", "../run"), link("a/b/c/deep", "/c"), link("short", "/c/x/y"))
-    harness.docker_archive(archive, "links:1", ["sleep", "1000"], layers=[BUSYBOX, links])
-    cluster.image("import", str(archive))
-    mounts = {"/run/secrets": "secret", "/a/b/c/deep": "secret", "/short": "inner"}
-    cluster.kubectl(
-        "create",
-        "-f",
-        "-",
-        stdin=json.dumps(
-            {
-                "apiVersion": "v1",
-                "kind": "Pod",
-                "metadata": {"name": "links"},
-                "spec": {
-                    "volumes": [
-                        {"name": "secret", "secret": {"secretName": "outer"}},
-                        {"name": "inner", "configMap": {"name": "inner"}},
-                    ],
-                    "containers": [
-                        {
-                            "name": "main",
-                            "image": "links:1",
-                            "volumeMounts": [{"name": name, "mountPath": path} for path, name in mounts.items()],
-                        }
-                    ],
-                },
-            }
-        ),
-    )
-    paths = ("/run/secrets/k", "/var/run/secrets/kubernetes.io/serviceaccount/namespace", "/c/k", "/short/k")
-    wait_for("all mounts", lambda: read("links", "main", *paths) == "newdefaultnewi")
-
-
-STEPS = [
-    start_server,
-    containers_start,
-    mounts_survive_updates,
-    ephemeral_container_starts,
-    volume_at_etc,
-    nested_through_symlinks,
-]
-sys.exit(harness.run_steps("nested_volumes", STEPS, cluster))
+    mounts = [mounted("/run/secrets"), mounted("/a/b/c/deep"), mounted("/short", "inner")]
+    fields = {"image": server.load(links), "volumeMounts": mounts}
+    volumes = [{"name": "v", "secret": {"secretName": "outer"}}, INNER]
+    start_pods(api, busybox_pod("links", container=fields, volumes=volumes))
+    script = "cat /run/secrets/k /var/run/secrets/kubernetes.io/serviceaccount/namespace /c/k /short/k"
+    assert api.sh("links", script) == f"old{api.namespace}oldi"

@@ -1,106 +1,72 @@
 """A node with --node-pod-security refuses what the API server has admitted. unit.kubelet covers what only an API server
 without validation could send."""
-import json
-import sys
+import os
 
-import harness
-from harness import busybox_pod, check, wait_for
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
+from manifests import busybox_pod
+from nodes import Server
+from pods import KUBELET, PRIVILEGED, add_ephemeral, claim, claimed, container, host_path, pod_with, start_pods
+from pods import volume_and_claim, wait_container, wait_exec
 
-cluster = harness.Cluster(flags=["--node-name", "one", "--disable", "ingress,helm,dns"])
-outside = cluster.data / "outside"
-
-
-def status(name):
-    return cluster.get_pod(name)["status"]
-
-
-def is_running(name):
-    return status(name)["phase"] == "Running"
-
-
-def claiming(name):
-    volumes = [{"name": "v", "persistentVolumeClaim": {"claimName": name}}]
-    return busybox_pod(name, container={"volumeMounts": [{"name": "v", "mountPath": "/v"}]}, volumes=volumes)
+OUTSIDE = "/run/outside"
+REFUSED = {
+    "privileged": busybox_pod("pod", container={"securityContext": PRIVILEGED}),
+    "SYS_ADMIN": busybox_pod("pod", container={"securityContext": {"capabilities": {"add": ["SYS_ADMIN"]}}}),
+    "hostNetwork": busybox_pod("pod", hostNetwork=True),
+    "hostPath": pod_with("pod", host_path(OUTSIDE, type="DirectoryOrCreate")),
+    "Unconfined": busybox_pod("pod", securityContext={"seccompProfile": {"type": "Unconfined"}}),
+    "NFS": busybox_pod("pod", volumes=[{"name": "v", "nfs": {"server": "127.0.0.1", "path": "/"}}]),
+}
 
 
-def claim(name, **spec):
-    spec.update(accessModes=["ReadWriteOnce"], resources={"requests": {"storage": "1Mi"}})
-    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec}
+@pytest.fixture(scope="module")
+def server():
+    """It has run without the policy first."""
+    server = Server("--disable", "ingress,helm,dns", name="node").start_node()
+    start_pods(server.api, busybox_pod("before", hostPID=True), busybox_pod("plain"))
+    server.api.text(f"{KUBELET}/logs/")
+    server.restart("--node-pod-security", "baseline", "--seccomp-default")
+    wait_exec(server.api, "plain")
+    return server
 
 
-def wait_for_rejection(name, cause):
-    wait_for(f"the rejection of {name}", lambda: status(name)["phase"] == "Failed", 60)
-    assert status(name)["reason"] == "PodSecurity" and cause in status(name)["message"], status(name)
+def wait_for_rejection(api, name, cause):
+    status = api.wait_phase(name, "Failed")["status"]
+    assert status["reason"] == "PodSecurity" and cause in status["message"]
 
 
-def a_running_pod_is_stopped_when_the_policy_is_set():
-    cluster.start()
-    cluster.import_busybox()
-    wait_for("the account", lambda: cluster.kubectl("get", "serviceaccount", "default", ok=False).returncode == 0)
-    cluster.apply(busybox_pod("before", hostPID=True), busybox_pod("plain"))
-    wait_for("the pods", lambda: is_running("before") and is_running("plain"), 60)
-    cluster.kubectl("get", "--raw", "/api/v1/nodes/one/proxy/logs/")
-    cluster.stop()
-    cluster.flags += ["--node-pod-security", "baseline", "--seccomp-default"]
-    cluster.start()
-    wait_for_rejection("before", "hostPID")
-    wait_for("its end", lambda: "terminated" in status("before")["containerStatuses"][0]["state"], 60)
-    assert is_running("plain"), status("plain")
+def test_running_pod_is_stopped_when_the_policy_is_set(server):
+    wait_for_rejection(server.api, "before", "hostPID")
+    wait_container(server.api, "before", lambda status: status["state"]["terminated"])
+    assert server.api.get("pod", "plain")["status"]["phase"] == "Running"
 
 
-def access_to_the_host_is_refused():
-    host_path = {"name": "v", "hostPath": {"path": str(outside), "type": "DirectoryOrCreate"}}
-    pods = {
-        "privileged": busybox_pod("a", container={"securityContext": {"privileged": True}}),
-        "SYS_ADMIN": busybox_pod("b", container={"securityContext": {"capabilities": {"add": ["SYS_ADMIN"]}}}),
-        "hostNetwork": busybox_pod("c", hostNetwork=True),
-        "hostPath": busybox_pod(
-            "d", container={"volumeMounts": [{"name": "v", "mountPath": "/v"}]}, volumes=[host_path]
-        ),
-        "Unconfined": busybox_pod("e", securityContext={"seccompProfile": {"type": "Unconfined"}}),
-        "NFS": busybox_pod("f", volumes=[{"name": "v", "nfs": {"server": "127.0.0.1", "path": "/"}}]),
-    }
-    cluster.apply(*pods.values())
-    for cause, pod in pods.items():
-        wait_for_rejection(pod["metadata"]["name"], cause)
-    assert not outside.exists(), "the host directory was created"
-    assert cluster.kubectl("get", "--raw", "/api/v1/nodes/one/proxy/logs/", ok=False).returncode, "/var/log is served"
+@pytest.mark.parametrize("cause", REFUSED)
+def test_access_to_the_host_is_refused(api, cause):
+    api.create(REFUSED[cause])
+    wait_for_rejection(api, "pod", cause)
+    assert not os.path.exists(OUTSIDE)
 
 
-def only_local_path_volumes_are_mounted():
-    spec = {"capacity": {"storage": "1Mi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": str(outside)}}
-    volume = {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "host"}, "spec": spec}
-    claims = claim("host", volumeName="host", storageClassName=""), claim("own")
-    cluster.apply(volume, *claims, claiming("host"), claiming("own"))
-    wait_for("the pod with a local-path volume", lambda: is_running("own"), 60)
-    wait_for("the refusal", lambda: "neither a CSI volume" in cluster.kubectl("get", "events").stdout, 60)
-    assert not outside.exists() and not is_running("host"), "the host directory was used"
-    seccomp = cluster.kubectl("exec", "own", "--", "cat", "/proc/1/status").stdout
-    assert "Seccomp:\t2" in seccomp
+def test_var_log_is_not_served(server):
+    assert server.api.request("GET", f"{KUBELET}/logs/").status >= 400
 
 
-def a_privileged_ephemeral_container_is_refused_alone():
-    def container(name, privileged):
-        context = {"privileged": privileged}
-        return {"name": name, "image": "local/busybox:1", "command": ["sleep", "999"], "securityContext": context}
-
-    def state(name):
-        return next((s["state"] for s in status("own")["ephemeralContainerStatuses"] if s["name"] == name), {})
-
-    patch = {"spec": {"ephemeralContainers": [container("root", True), container("plain", False)]}}
-    cluster.kubectl("patch", "pod", "own", "--subresource=ephemeralcontainers", "-p", json.dumps(patch))
-    wait_for("the refusal", lambda: "privileged" in state("root")["waiting"]["message"], 60)
-    wait_for("the other container", lambda: "running" in state("plain"), 60)
-    assert is_running("own"), status("own")
+def test_only_local_path_volumes_are_mounted(api):
+    api.create(*volume_and_claim("host", host_path(OUTSIDE)), pod_with("host", claimed("host")), claim("own"))
+    start_pods(api, pod_with("own", claimed("own")))
+    api.wait_event("host", text="neither a CSI volume")
+    assert not os.path.exists(OUTSIDE) and api.get("pod", "host")["status"]["phase"] != "Running"
+    assert "Seccomp:\t2" in api.sh("own", "cat /proc/1/status")
 
 
-STEPS = [
-    a_running_pod_is_stopped_when_the_policy_is_set,
-    access_to_the_host_is_refused,
-    only_local_path_volumes_are_mounted,
-    a_privileged_ephemeral_container_is_refused_alone,
-]
-sys.exit(harness.run_steps("node_policy", STEPS, cluster))
+def test_privileged_ephemeral_container_is_refused_alone(api):
+    def states(pod):
+        return {status["name"]: status["state"] for status in pod["status"]["ephemeralContainerStatuses"]}
+
+    start_pods(api, busybox_pod("pod"))
+    plain = container("plain", securityContext={"privileged": False})
+    add_ephemeral(api, "pod", container("root", securityContext=PRIVILEGED), plain)
+    api.wait("pod", "pod", lambda pod: "privileged" in states(pod)["root"]["waiting"]["message"])
+    assert api.wait("pod", "pod", lambda pod: states(pod)["plain"]["running"])["status"]["phase"] == "Running"

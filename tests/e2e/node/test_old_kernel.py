@@ -1,29 +1,29 @@
 """Pods run with the system calls of Linux 5.10, and an older kernel is refused.
 
-A seccomp filter makes the newer calls and flags fail for this test and all that it starts."""
-import ctypes
+A seccomp filter makes the newer calls and flags fail for the tests and all that they start."""
 import errno
 import json
 import os
-import subprocess
 
-import container_differences
+import pytest
+
 import debian
-import harness
-from harness import check
-from image_lab import ImageLab, RootlessLab, Testbeds, entry, layer
-from seccomp_filter import ALLOW, FAIL, IF_AT_LEAST, IF_BITS, IF_EQUAL, LOAD, RETURN, load_filter
+import sandbox
+from common import SKIFF, run, sh, text_of
+from container_differences import check_views, start_server
+from images import entry, layer
+from manifests import BUSYBOX, busybox_pod
+from node_state import mount_tmpfs, process_with
+from pods import PRIVILEGED, container_status, host_path, mounted, pod_with, start_pods
+from rootless_node import RootlessNode
+from seccomp_filter import ALLOW, FAIL, IF_AT_LEAST, IF_BITS, IF_EQUAL, LOAD, RETURN, fail_call, load_filter
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-node, rootless = ImageLab(), RootlessLab()
-IMAGE = "busybox:1"
 FSCONFIG, CLOSE_RANGE, OPENAT2, FIRST_OF_5_11 = 431, 436, 437, 441
-VOLUME = node.data / "host"
+CRI = "--container-runtime-endpoint"
 
 
-def start():
-    os.chown(rootless.data, rootless.UID, rootless.UID)  # so that it can be removed if it never starts
+@pytest.fixture(scope="module", autouse=True)
+def linux_5_10():
     load_filter(
         (LOAD, 0, 0, 0),
         (IF_AT_LEAST, 0, 1, FIRST_OF_5_11),
@@ -37,114 +37,108 @@ def start():
         (RETURN, 0, 0, FAIL | errno.EINVAL),
         (RETURN, 0, 0, ALLOW),
     )
-    container_differences.start(node)
-    node.load(name=IMAGE)
 
 
-def same_views():
+@pytest.fixture(scope="module")
+def server():
+    return start_server()
+
+
+@pytest.fixture
+def volume(tmp_path):
+    mount_tmpfs(tmp_path, "shared,nosuid,noexec")
+    mount_tmpfs(tmp_path / "below")
+    return tmp_path
+
+
+@pytest.mark.full
+def test_containers_see_the_same_as_with_containerd(server):
     def supported(cases):
         newer = ('"hostUsers"', '"recursiveReadOnly": "Enabled"')
         return [case for case in cases if not any(field in json.dumps(case[0]) for field in newer)][:20]
 
-    ignored = ("status Seccomp", f"call {FSCONFIG}", *(f"call {n}" for n in range(FIRST_OF_5_11, 451)))
-    container_differences.check_views(node, container_differences.SAMPLE, supported, ignored)
+    check_views(supported, ignored=["status Seccomp", *(f"call {n}" for n in (FSCONFIG, *range(FIRST_OF_5_11, 451)))])
 
 
-def mount_tmpfs(path, *options):
-    path.mkdir()
-    subprocess.run(["mount", "-t", "tmpfs", *options, "tmpfs", path], check=True)
+def test_read_only_volume_keeps_its_restrictions_and_the_host_its_mounts(server, api, volume):
+    def host_mounts():
+        return [line for line in open("/proc/self/mountinfo") if str(volume) in line]
 
-
-def volumes():
-    """A read-only volume keeps its other restrictions, and the host keeps its mounts."""
-    mount_tmpfs(VOLUME, "--make-shared", "-o", "nosuid,noexec")
-    mount_tmpfs(VOLUME / "below")
-    (VOLUME / "below/file").write_text("kept")
-    before = [line for line in open("/proc/self/mountinfo") if str(VOLUME) in line]
-    spec = {"volumes": [{"name": "v", "hostPath": {"path": str(VOLUME)}}]}
-    mount = {"name": "v", "mountPath": "/v", "readOnly": True}
-    script = "cat /v/below/file; echo; busybox awk '$5 == \"/v\" {print $6}' /proc/self/mountinfo"
+    (volume / "below/file").write_text("kept ")
+    before, script = host_mounts(), "cat /v/below/file; busybox awk '$5 == \"/v\" {print $6}' /proc/self/mountinfo"
     for mode in "Disabled", "IfPossible":
-        mounts = [{**mount, "recursiveReadOnly": mode}]
-        node.expect("kept ro,nosuid,noexec,relatime", IMAGE, script, spec=spec, volumeMounts=mounts)
-    assert "Enabled" not in node.kubectl("get", "pods", "-o", "jsonpath={..status..volumeMounts}").stdout, "the status"
-    node.expect_refusal("Linux 5.12", IMAGE, spec=spec, volumeMounts=[{**mount, "recursiveReadOnly": "Enabled"}])
-    assert [line for line in open("/proc/self/mountinfo") if str(VOLUME) in line] == before, "the host's mounts changed"
+        mount = {"readOnly": True, "recursiveReadOnly": mode}
+        api.create(pod_with(mode.lower(), host_path(volume), script, mount=mount, restartPolicy="Never"))
+        assert "Enabled" not in str(container_status(api.wait_phase(mode.lower(), "Succeeded"))["volumeMounts"])
+        assert api.logs(mode.lower()) == "kept ro,nosuid,noexec,relatime\n"
+    mounts = [mounted(name="v0", readOnly=True, recursiveReadOnly="Enabled")]
+    assert "Linux 5.12" in server.run_script(BUSYBOX, mounts={"/v": host_path(volume)}, volumeMounts=mounts)
+    assert host_mounts() == before
 
 
-def propagation():
-    for mode in "None", "HostToContainer", "Bidirectional":
-        container = {"name": "c", "image": IMAGE, "command": ["sleep", "1000"], "securityContext": {"privileged": True}}
-        container["volumeMounts"] = [{"name": "v", "mountPath": "/v", "mountPropagation": mode}]
-        volumes = [{"name": "v", "hostPath": {"path": str(VOLUME)}}]
-        node.create_pod(mode.lower(), containers=[container], volumes=volumes)
-        node.wait_until_ready(mode.lower())
-        mount_tmpfs(VOLUME / mode)
-        script = f"cd /v; busybox mkdir {mode}.own; busybox mount -t tmpfs tmpfs {mode}.own; cat /proc/mounts"
-        inside = node.kubectl("exec", mode.lower(), "--", "sh", "-c", script).stdout
-        assert (f"/v/{mode} " in inside) == (mode != "None"), f"{mode}: from the host"
-        assert (f"{mode}.own" in harness.text_of("/proc/mounts")) == (mode == "Bidirectional"), f"{mode}: to the host"
+@pytest.mark.parametrize("mode", ["None", "HostToContainer", "Bidirectional"])
+def test_mounts_propagate(api, volume, mode):
+    fields = {"container": {"securityContext": PRIVILEGED}, "mount": {"mountPropagation": mode}}
+    start_pods(api, pod_with("pod", host_path(volume), **fields))
+    mount_tmpfs(volume / "host")
+    inside = api.sh("pod", "busybox mkdir /v/own && busybox mount -t tmpfs tmpfs /v/own && cat /proc/mounts")
+    assert ("/v/host " in inside) == (mode != "None")
+    assert (f"{volume}/own" in text_of("/proc/mounts")) == (mode == "Bidirectional")
 
 
-def protected_host_files():
-    for shim in node.shims():
-        assert os.statvfs(f"/proc/{shim}/exe").f_flag & os.ST_RDONLY, "the shim's executable is on a writable mount"
-    output = node.run(IMAGE, f"busybox chmod {os.stat('/dev/null').st_mode & 0o777:o} /proc/self/fd/0 2>&1")
-    assert "Read-only file system" in output, f"a container changed the host's /dev/null: {output}"
+def test_executable_of_the_shim_and_null_device_of_the_host_are_read_only(server, api):
+    start_pods(api, busybox_pod("pod", container={"command": ["sleep", "1001"]}))
+    shim = text_of(f"/proc/{process_with('sleep', '1001')}/stat").split()[3]
+    assert os.statvfs(f"/proc/{shim}/exe").f_flag & os.ST_RDONLY
+    script = f"busybox chmod {os.stat('/dev/null').st_mode & 0o777:o} /proc/self/fd/0 2>&1"
+    assert "Read-only file system" in server.run_script(BUSYBOX, script)
 
 
-def many_layers():
-    image = node.load(*(layer(entry("top", b"%d" % n), entry(f"f{n}")) for n in range(100)))
-    node.expect("99 100", image, "cat /top; echo; ls /f* | wc -l")
+@pytest.mark.full
+def test_image_can_have_many_layers(server):
+    image = server.load(*(layer(entry("top", b"%d" % n), entry(f"f{n}")) for n in range(100)))
+    assert server.run_script(image, "cat /top; echo; ls /f* | wc -l") == "99 100"
 
 
-def newer_features_are_refused():
-    features = node.json("get", "nodes")["items"][0]["status"]["runtimeHandlers"][0]["features"]
-    assert not any(features.values()), f"the node claims {features}"
-    node.expect_refusal("Linux 6.3", IMAGE, spec={"hostUsers": False})
+def test_newer_features_are_refused(server):
+    assert not any(server.api.get("node", "node")["status"]["runtimeHandlers"][0]["features"].values())
+    assert "Linux 6.3" in server.run_script(BUSYBOX, spec={"hostUsers": False})
 
 
-def local_cluster():
-    node.stop()
-    rootless.start()
-    rootless.wait_for_service_account()
-    script = "busybox awk '$5 == \"/v\" {print substr($6, 1, 2)}' /proc/self/mountinfo"
-    rootless.expect("ro", rootless.load(), script, {"/v": {"hostPath": {"path": "/usr"}}})
-    rootless.as_user("down", "--all")
+@pytest.mark.isolated
+def test_local_cluster_mounts_the_host_read_only():
+    node, script = RootlessNode(), "busybox awk '$5 == \"/v\" {print substr($6, 1, 2)}' /proc/self/mountinfo"
+    assert node.run_script(BUSYBOX, script, {"/v": host_path("/usr")}) == "ro"
+    node.skiff("down", "--all")
 
 
-def older_kernels():
-    def without_openat2():
-        load_filter(
-            (LOAD, 0, 0, 0), (IF_EQUAL, 0, 1, OPENAT2), (RETURN, 0, 0, FAIL | errno.ENOSYS), (RETURN, 0, 0, ALLOW)
-        )
+def without_openat2():
+    fail_call(OPENAT2, errno.ENOSYS)
 
-    def linux_2_6():
-        ctypes.CDLL(None).personality(0x20000)  # UNAME26
 
-    # Should the installation go ahead, it finds neither the host's files nor its service manager.
-    debian.mount_over_host()
-    isolated = ["unshare", "-m", "sh", "-c", 'mount -t tmpfs tmpfs /run && mkdir /run/openrc && exec "$0" "$@"']
-    data = ["--data-dir", str(node.data / "refused")]
+def linux_2_6():
+    sandbox.call("personality", 0x20000)  # UNAME26
 
-    def refusal(kernel, *command):
-        done = subprocess.run(
-            [*isolated, node.skiff, *command, *data], preexec_fn=kernel, capture_output=True, text=True, timeout=120
-        )
-        assert done.returncode > 0, f"{kernel.__name__}: {done}"
+
+class TestOlderKernel:
+    @pytest.fixture(scope="class", autouse=True)
+    def private_files(self):
+        """Should an installation go ahead, it finds neither the host's files nor its service manager."""
+        debian.mount_over_host()
+        os.mkdir("/run/openrc")
+
+    def refusal(self, kernel, *command):
+        done = run(SKIFF, *command, "--data-dir", sandbox.directory() / "data", preexec_fn=kernel, ok=False)
+        assert done.returncode > 0
         return done.stdout + done.stderr
 
-    cri = "--container-runtime-endpoint"
-    for kernel in linux_2_6, without_openat2:
-        for command in ["server"], ["install", "--"], ["check"]:
-            output = refusal(kernel, *command)
-            assert "requires Linux 5.10" in output and cri in output, f"{kernel.__name__}: {command}: {output[-500:]}"
-    # With a CRI runtime, the installation gets as far as the next check.
-    subprocess.run("ip link add lan up type bridge && ip addr add 10.99.0.2/24 dev lan", shell=True, check=True)
-    data[1] += "-new"
-    output = refusal(linux_2_6, "install", "--", cri, "unix:///run/absent.sock", "--cluster-cidr", "10.99.0.0/16")
-    assert "10.99.0." in output
+    @pytest.mark.parametrize("command", ["server", "install --", "check"])
+    @pytest.mark.parametrize("kernel", [linux_2_6, without_openat2])
+    def test_command_recommends_a_cri_runtime(self, kernel, command):
+        output = self.refusal(kernel, *command.split())
+        assert "requires Linux 5.10" in output and CRI in output
 
-
-STEPS = [start, same_views, volumes, propagation, protected_host_files, many_layers, newer_features_are_refused]
-raise SystemExit(harness.run_steps("old_kernel", [*STEPS, local_cluster, older_kernels], Testbeds([node, rootless])))
+    def test_installation_with_a_cri_runtime_reaches_the_next_check(self):
+        sh("ip link add lan up type bridge && ip addr add 10.99.0.2/24 dev lan")
+        flags = CRI, "unix:///run/absent.sock", "--cluster-cidr", "10.99.0.0/16"
+        assert "10.99.0." in self.refusal(linux_2_6, "install", "--", *flags)

@@ -1,164 +1,112 @@
 """A pod needs the credentials for a private image, also if the image or its layers are on a node already (KEP-2535)."""
-import base64
-import itertools
-import json
-import shutil
-import subprocess
+import pytest
 
-import harness
-import multinode
-from harness import Registry, check, wait_for
+import sandbox
+from clusters import BRIDGE_IP, Cluster
+from images import Registry, busybox_rootfs, digest, image_config, layer_of
+from manifests import busybox_pod
+from node_state import mount_tmpfs
+from pods import mounted, pull_secret, wait_container
 
-harness.fetch_kubectl()
-if shutil.which("docker-registry") is None:
-    harness.skip("needs docker-registry")
-harness.enter_namespace()
-cluster = multinode.TestCluster(agents="b")
-a, b = cluster.servers["a"], cluster.servers["b"]
-HOST = "10.77.0.254"
-PRIVATE, PUBLIC = f"{HOST}:5000/team/app", f"{HOST}:5001"
-LAYERS = [harness.busybox_rootfs(), harness.layer_of(word=b"canary")]
+CLOSED, PUBLIC = f"{BRIDGE_IP}:5000", f"{BRIDGE_IP}:5001"
+PRIVATE = f"{CLOSED}/team/app:1"
 COMMAND = ["cat", "/word"]
 REFUSALS = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull")
-FLAGS = ["--registries", str(cluster.directory / "registries.yaml")]
-numbers = itertools.count()
-registries = []
 
 
-def apply(document):
-    a.kubectl("apply", "-f", "-", stdin=json.dumps(document))
+def layers():
+    return [busybox_rootfs(), layer_of(word=b"canary")]
 
 
-def set_secret(namespace, name, password):
-    login = {"auths": {f"{HOST}:5000": {"auth": base64.b64encode(f"ali:{password}".encode()).decode()}}}
-    apply(
-        {
-            "apiVersion": "v1",
-            "kind": "Secret",
-            "type": "kubernetes.io/dockerconfigjson",
-            "metadata": {"name": name, "namespace": namespace},
-            "stringData": {".dockerconfigjson": json.dumps(login)},
-        }
-    )
-
-
-def run(namespace, image, policy="IfNotPresent", secret=None, node="a", volume=None):
-    """Returns what the pod read, or "refused"."""
-    name = f"pod{next(numbers)}"
-    container = {"name": "main", "image": image, "imagePullPolicy": policy, "command": COMMAND}
-    spec = {
-        "nodeName": node,
-        "hostNetwork": True,
-        "restartPolicy": "Never",
-        "containers": [container],
-        "imagePullSecrets": [{"name": secret}] if secret else [],
-    }
+def read(api, image=PRIVATE, policy="IfNotPresent", secret=None, node="a", volume=None):
+    """Returns what a pod read, or "refused"."""
+    container = {"image": image, "imagePullPolicy": policy, "command": COMMAND}
+    spec = {"nodeName": node, "hostNetwork": True, "restartPolicy": "Never"}
+    if secret:
+        spec["imagePullSecrets"] = [{"name": secret}]
     if volume:
-        container.update(command=["cat", "/v/word"], volumeMounts=[{"name": "v", "mountPath": "/v"}])
+        container.update(command=["cat", "/v/word"], volumeMounts=[mounted()])
         spec["volumes"] = [{"name": "v", "image": {"reference": volume, "pullPolicy": "IfNotPresent"}}]
-    apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": namespace}, "spec": spec})
-
-    def outcome():
-        state = json.loads(a.kubectl("get", "pod", "-n", namespace, name, "-o", "json").stdout)["status"][
-            "containerStatuses"
-        ][0]["state"]
-        if "terminated" in state:
-            return a.kubectl("logs", "-n", namespace, name).stdout or "nothing"
-        return "refused" if state["waiting"]["reason"] in REFUSALS else None
-
-    result = wait_for(f"the outcome of {name}", outcome, 60)
-    a.kubectl("delete", "pod", "-n", namespace, name, "--wait=false")
+    name = api.create(busybox_pod("", container=container, metadata={"generateName": "p"}, **spec))["metadata"]["name"]
+    status = wait_container(api, name, lambda s: "terminated" in s["state"] or s["state"]["waiting"]["reason"] in REFUSALS)
+    result = api.logs(name) if "terminated" in status["state"] else "refused"
+    api.delete("pod", name)
     return result
 
 
-def expect(wanted, *args, **kwargs):
-    actual = run(*args, **kwargs)
-    assert actual == wanted, f"{args} {kwargs}: expected {wanted}, got {actual}"
+@pytest.fixture(scope="module")
+def cluster():
+    cluster = Cluster(servers="a", agents="b")
+    mirrors = {host: {"endpoint": [f"http://{host}"]} for host in (CLOSED, PUBLIC)}
+    for node in cluster:
+        node.flags += ["--registries", node.write("registries.yaml", {"mirrors": mirrors})]
+    mount_tmpfs(cluster["a"].data / "images", "size=256m")  # it keeps layers for its peers only while half is free
+    return cluster.start().wait_for_nodes()
 
 
-def stored_blob(port, data):
-    name = harness.digest(data).removeprefix("sha256:")
-    return cluster.directory / str(port) / "registry/docker/registry/v2/blobs/sha256" / name[:2] / name / "data"
+@pytest.fixture(scope="module")
+def closed(cluster):
+    return Registry(sandbox.directory(), closed=True, host=BRIDGE_IP)
 
 
-def start():
-    (cluster.directory / "registries.yaml").write_text(
-        json.dumps({"mirrors": {f"{HOST}:{port}": {"endpoint": [f"http://{HOST}:{port}"]} for port in (5000, 5001)}})
-    )
-    for port in (5000, 5001):
-        (cluster.directory / str(port)).mkdir()
-        registries.append(Registry(cluster.directory / str(port), port, closed=port == 5000, host=HOST))
-    start.digest = registries[0].push("team/app", "1", COMMAND, LAYERS)
-    registries[1].push("base", "1", COMMAND, LAYERS[:1])
-    # A node keeps layers for its peers only while half of the disk is free.
-    (a.data / "images").mkdir(parents=True)
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=256m", "tmpfs", a.data / "images"], check=True)
-    a.start(*FLAGS)
-    b.begin("--server", f"https://{a.ip}:6443", "--token", cluster.command("token", "create").stdout.split()[0], *FLAGS)
-    for namespace in ("owner", "other"):
-        a.kubectl("create", "namespace", namespace)
-        wait_for(
-            "the ServiceAccount", lambda: a.kubectl("get", "sa", "-n", namespace, "default", ok=False).returncode == 0
-        )
-    wait_for("both nodes", lambda: a.kubectl("get", "nodes").stdout.count(" Ready") == 2)
-    set_secret("owner", "key", "open sesame")
-    set_secret("other", "key", "a guess")
-    expect("canary", "owner", f"{PRIVATE}:1", secret="key")
+@pytest.fixture(scope="module")
+def public(cluster):
+    return Registry(sandbox.directory(), 5001, host=BRIDGE_IP)
 
 
-def no_name_of_the_image_is_usable():
-    expect("refused", "other", f"{PRIVATE}:1")
-    expect("refused", "other", f"{PRIVATE}:1", secret="key")
-    expect("refused", "other", f"{PRIVATE}:1", "Never")
-    expect("refused", "other", f"{PRIVATE}@{start.digest}")
-    expect("refused", "other", harness.digest(harness.image_config(LAYERS, COMMAND)), "Never")
-    expect("refused", "other", f"{PUBLIC}/base:1", volume=f"{PRIVATE}:1")
+@pytest.fixture(scope="module")
+def pushed(closed):
+    """The digest of the private image."""
+    return closed.push("team/app", "1", COMMAND, layers())
 
 
-def naming_its_layers_does_not_get_them():
+@pytest.fixture(scope="module")
+def owner(cluster, pushed):
+    """The namespace that has pulled the image to the node "a"."""
+    api = cluster["a"].api.create_namespace("owner")
+    api.create(pull_secret("key", CLOSED))
+    assert read(api, secret="key") == "canary"
+    return api
+
+
+@pytest.fixture(scope="module")
+def other(owner):
+    api = owner.create_namespace("other")
+    api.create(pull_secret("key", CLOSED, "a guess"))
+    return api
+
+
+def test_no_name_of_the_image_is_usable(other, pushed, public):
+    assert read(other) == "refused"
+    assert read(other, secret="key") == "refused"
+    assert read(other, policy="Never") == "refused"
+    assert read(other, f"{CLOSED}/team/app@{pushed}") == "refused"
+    assert read(other, digest(image_config(layers(), COMMAND)), "Never") == "refused"
+    public.push("base", "1", COMMAND)
+    assert read(other, f"{PUBLIC}/base:1", volume=PRIVATE) == "refused"
+
+
+def test_only_the_owner_gets_the_layers_from_the_node_or_its_peer(owner, other, closed, public):
     """The other tenant's registry has the manifest and the configuration, but not the private layer."""
-    registries[1].push("copy", "1", COMMAND, LAYERS)
-    stored_blob(5001, LAYERS[1]).unlink()
-    expect("refused", "other", f"{PUBLIC}/copy:1")
-    expect("refused", "other", f"{PUBLIC}/copy:1", node="b")
-    expect("refused", "other", f"{PRIVATE}:1", node="b")
+    public.push("copy", "1", COMMAND, layers())
+    public.lose_blob(layers()[1])
+    assert read(other, f"{PUBLIC}/copy:1") == "refused"
+    assert read(other, f"{PUBLIC}/copy:1", node="b") == "refused"
+    assert read(other, node="b") == "refused"
+    closed.lose_blob(layers()[1])
+    assert read(owner, secret="key", node="b") == "canary"
 
 
-def the_owner_gets_its_layers_from_a_peer():
-    stored_blob(5000, LAYERS[1]).unlink()
-    expect("canary", "owner", f"{PRIVATE}:1", secret="key", node="b")
-
-
-def after_a_restart_without_the_registry():
-    registries.pop(0).stop()
-    a.stop()
-    a.start(*FLAGS)
-    expect("refused", "other", f"{PRIVATE}:1", "Never")
-    expect("canary", "owner", f"{PRIVATE}:1", "Never", secret="key")
-    set_secret("other", "shared", "open sesame")
-    expect("canary", "other", f"{PRIVATE}:1", secret="shared")
-    set_secret("owner", "key", "rotated")
-    expect("canary", "owner", f"{PRIVATE}:1", secret="key")
-
-
-def an_import_is_for_everyone():
-    archive = cluster.directory / "app.tar"
-    harness.docker_archive(archive, f"{PRIVATE}:1", COMMAND, layers=LAYERS)
-    cluster.command("image", "import", str(archive))
-    expect("canary", "other", f"{PRIVATE}:1", "Never")
-
-
-STEPS = [
-    start,
-    no_name_of_the_image_is_usable,
-    naming_its_layers_does_not_get_them,
-    the_owner_gets_its_layers_from_a_peer,
-    after_a_restart_without_the_registry,
-    an_import_is_for_everyone,
-]
-try:
-    code = harness.run_steps("private_images", STEPS, cluster)
-finally:
-    for registry in registries:
-        registry.stop()
-raise SystemExit(code)
+@pytest.mark.isolated
+def test_access_is_remembered_without_the_registry_until_an_import_opens_it(cluster, owner, other, closed):
+    assert read(other, secret="key") == "refused"
+    closed.stop()
+    cluster["a"].restart()
+    assert read(other, policy="Never") == "refused"
+    assert read(owner, policy="Never", secret="key") == "canary"
+    other.create(pull_secret("shared", CLOSED))
+    assert read(other, secret="shared") == "canary"
+    owner.replace(pull_secret("key", CLOSED, "rotated"))
+    assert read(owner, secret="key") == "canary"
+    cluster["a"].load(layers()[1], name=PRIVATE, command=COMMAND)
+    assert read(other, policy="Never") == "canary"

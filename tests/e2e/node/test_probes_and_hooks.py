@@ -3,14 +3,13 @@ import contextlib
 import http.server
 import threading
 
-import harness
-from harness import busybox_pod, check, wait_for
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = harness.Cluster()
+from common import wait_for
+from manifests import busybox_pod
+from pods import container_status, events_of, pod_with, start_pods, wait_container, wait_evicted
+
 PORT = 18080
-requests = {}  # the headers, by path
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -24,24 +23,19 @@ class Handler(http.server.BaseHTTPRequestHandler):
             super().handle()
 
     def do_GET(self):
-        requests[self.path] = self.headers
+        self.server.requests[self.path] = self.headers
         self.send_response(int(self.path[1:4]))
         self.send_header("Location", self.path[4:])
         self.end_headers()
         with contextlib.suppress(OSError):
             self.wfile.write(b"x" * 20_000)
 
-    def log_message(self, *_):
-        pass
-
 
 def get(path, **more):
     return {"httpGet": {"host": "127.0.0.1", "port": PORT, "path": path, **more}}
 
 
-HEADERS = [{"name": "X-A", "value": "1"}, {"name": "X-A", "value": "2"}, {"name": "Accept", "value": ""}]
 PASSING = {
-    "long-page": get("/200/headers", httpHeaders=HEADERS),
     "space": get("/200/a b"),
     "no-redirect": get("/300/500"),
     "host-name": {"tcpSocket": {"host": "localhost", "port": PORT}},
@@ -51,94 +45,60 @@ UNKNOWN = {"no-program": {"exec": {"command": ["/absent"]}}, "no-port": get("/20
 HOOKS = {"redirected": get("/302/200/redirected"), "plain": get("/200/plain", scheme="HTTPS")}
 
 
-def container(name, **fields):
-    return {"name": name, "image": "local/busybox:1", "command": ["sleep", "1000"], **fields}
+@pytest.fixture(autouse=True)
+def requests():
+    """The headers that the HTTP server has received, by path."""
+    with http.server.ThreadingHTTPServer(("127.0.0.1", PORT), Handler) as server:
+        server.requests = {}
+        threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
+        yield server.requests
+        server.shutdown()
 
 
-def probed(kind, actions):
-    timing = {"periodSeconds": 1, "timeoutSeconds": 30, "failureThreshold": 1}
-    return [container(name, **{kind: {**action, **timing}}) for name, action in actions.items()]
+def probed(action, kind="readinessProbe"):
+    return busybox_pod("pod", container={kind: {**action, "periodSeconds": 1, "timeoutSeconds": 30, "failureThreshold": 1}})
 
 
-def pod(name, containers):
-    return {**busybox_pod(name), "spec": {"terminationGracePeriodSeconds": 0, "containers": containers}}
+@pytest.mark.parametrize("name", FAILING)
+def test_probe_fails(api, name):
+    api.create(probed(FAILING[name]))
+    api.wait_event("pod", text="Readiness probe failed")
+    assert not wait_container(api, "pod", lambda status: status["state"]["running"])["ready"]
 
 
-def statuses(name):
-    return cluster.get_pod(name)["status"].get("containerStatuses", [])
+@pytest.mark.parametrize("name", PASSING)
+def test_probe_passes(api, name):
+    start_pods(api, probed(PASSING[name]))
 
 
-def has_event(name, text):
-    events = cluster.get_json("/api/v1/namespaces/default/events")["items"]
-    return any(e["involvedObject"]["name"] == name and text in e["message"] for e in events)
-
-
-def start():
-    server = http.server.ThreadingHTTPServer(("127.0.0.1", PORT), Handler)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    cluster.start()
-    cluster.import_busybox()
-    wait_for("the ServiceAccount", lambda: cluster.kubectl("get", "sa", "default", ok=False).returncode == 0)
-    cluster.apply(
-        pod("passing", probed("readinessProbe", PASSING)),
-        *(pod(c["name"], [c]) for c in probed("readinessProbe", FAILING) + probed("livenessProbe", UNKNOWN)),
-        pod("hooks", [container(name, lifecycle={"postStart": hook}) for name, hook in HOOKS.items()]),
-        busybox_pod(
-            "hung",
-            "trap 'exit 0' TERM; sleep 1000 & wait",
-            {"livenessProbe": {"tcpSocket": {"port": 1}, "periodSeconds": 1}},
-            restartPolicy="OnFailure",
-        ),
-        busybox_pod(
-            "overfull",
-            "seq 500000 >/v/file; sleep 1000",
-            {"volumeMounts": [{"name": "v", "mountPath": "/v"}]},
-            volumes=[{"name": "v", "emptyDir": {"sizeLimit": "1Mi"}}],
-        ),
-    )
-
-
-def probes_fail():
-    for name in FAILING:
-        wait_for(f"the failure of {name}", lambda: has_event(name, "Readiness probe failed"))
-        assert not statuses(name)[0]["ready"], f"{name} is ready"
-
-
-def probes_pass():
-    wait_for("readiness", lambda: {s["name"] for s in statuses("passing") if s["ready"]} == set(PASSING))
+def test_probe_sends_its_headers(api, requests):
+    own = [{"name": "X-A", "value": "1"}, {"name": "X-A", "value": "2"}, {"name": "Accept", "value": ""}]
+    start_pods(api, probed(get("/200/headers", httpHeaders=own)))
     headers = requests["/200/headers"]
-    assert headers.get_all("X-A") == ["1", "2"] and "Accept" not in headers, str(headers)
-    assert headers["Connection"] == "close" and headers["User-Agent"].startswith("kube-probe/1."), str(headers)
+    assert headers.get_all("X-A") == ["1", "2"] and "Accept" not in headers
+    assert headers["Connection"] == "close" and headers["User-Agent"].startswith("kube-probe/1.")
 
 
-def probes_that_cannot_run_kill_nothing():
-    for name in UNKNOWN:
-        wait_for(f"the error of {name}", lambda: has_event(name, "unknown state"))
-        assert not has_event(name, "failed liveness probe"), f"{name} was killed"
+@pytest.mark.parametrize("name", UNKNOWN)
+def test_probe_that_cannot_run_kills_nothing(api, name):
+    api.create(probed(UNKNOWN[name], "livenessProbe"))
+    api.wait_list("event", lambda events: sum(e["count"] for e in events if "unknown state" in e["message"]) > 1)
+    assert "failed liveness probe" not in events_of(api, "pod")
+    assert container_status(api.get("pod", "pod"))["restartCount"] == 0
 
 
-def a_hung_container_restarts_although_it_exits_with_0():
-    wait_for("the restart", lambda: statuses("hung")[0]["restartCount"] > 0)
+def test_hung_container_restarts_although_it_exits_with_0(api):
+    probe = {"livenessProbe": {"tcpSocket": {"port": 1}, "periodSeconds": 1}}
+    api.create(busybox_pod("hung", "trap 'exit 0' TERM; sleep 1000 & wait", probe, restartPolicy="OnFailure"))
+    wait_container(api, "hung", lambda status: status["restartCount"] > 0)
 
 
-def hooks_follow_redirects_and_fall_back_to_http():
-    for name in HOOKS:
-        headers = wait_for(f"the hook {name}", lambda: requests.get(f"/200/{name}"))
-        assert headers["User-Agent"].startswith("kube-lifecycle/1."), str(headers)
+@pytest.mark.parametrize("name", HOOKS)
+def test_hooks_follow_redirects_and_fall_back_to_http(api, requests, name):
+    api.create(busybox_pod("pod", container={"lifecycle": {"postStart": HOOKS[name]}}))
+    assert wait_for("the hook", lambda: requests[f"/200/{name}"])["User-Agent"].startswith("kube-lifecycle/1.")
 
 
-def an_own_limit_is_no_disruption():
-    wait_for("the eviction", lambda: cluster.get_pod("overfull")["status"].get("reason") == "Evicted", 60)
-    assert "DisruptionTarget" not in str(cluster.get_pod("overfull")["status"]), "the pod counts as disrupted"
-
-
-STEPS = [
-    start,
-    probes_fail,
-    probes_pass,
-    probes_that_cannot_run_kill_nothing,
-    a_hung_container_restarts_although_it_exits_with_0,
-    hooks_follow_redirects_and_fall_back_to_http,
-    an_own_limit_is_no_disruption,
-]
-raise SystemExit(harness.run_steps("probes_and_hooks", STEPS, cluster))
+def test_eviction_for_an_own_limit_is_no_disruption(api):
+    api.create(pod_with("overfull", {"emptyDir": {"sizeLimit": "1Mi"}}, "seq 500000 >/v/file; sleep 1000"))
+    assert "DisruptionTarget" not in str(wait_evicted(api, "overfull")["status"])

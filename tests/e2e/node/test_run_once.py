@@ -1,14 +1,7 @@
 """A pod with restartPolicy Never runs once, even if the kubelet cannot report that it has failed."""
-import json
+from common import text_of, wait_for
+from pods import container, host_path, mounted, pod_with
 
-import harness
-from harness import check, text_of, wait_for
-from image_lab import ImageLab
-
-harness.fetch_kubectl()
-harness.enter_namespace()
-testbed = ImageLab()
-SHARED = testbed.data / "shared"
 POLICY = """
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -24,60 +17,18 @@ spec: {policyName: no-status, validationActions: [Deny]}
 """
 
 
-def start():
-    SHARED.mkdir()
-    testbed.start()
-    wait_for("the default ServiceAccount", lambda: testbed.kubectl("get", "sa", "default", ok=False).returncode == 0)
-    container = {"image": testbed.load(), "volumeMounts": [{"name": "v", "mountPath": "/v"}]}
+def test_init_container_whose_failure_was_not_reported_does_not_run_again(server, api, tmp_path):
     script = "echo run >> /v/runs; test -e /v/end && exit 0; until test -e /v/end; do sleep 0.1; done; exit 1"
-    testbed.kubectl(
-        "create",
-        "-f",
-        "-",
-        stdin=json.dumps(
-            {
-                "apiVersion": "v1",
-                "kind": "Pod",
-                "metadata": {"name": "once"},
-                "spec": {
-                    "restartPolicy": "Never",
-                    "automountServiceAccountToken": False,
-                    "volumes": [{"name": "v", "hostPath": {"path": str(SHARED)}}],
-                    "initContainers": [{"name": "init", "command": ["sh", "-c", script], **container}],
-                    "containers": [{"name": "main", **container}],
-                },
-            }
-        ),
-    )
-    wait_for("the init container", lambda: text_of(SHARED / "runs"))
-
-
-def init_container_fails_unreported():
-    testbed.kubectl("create", "-f", "-", stdin=POLICY)
-    wait_for(
-        "the policy",
-        lambda: "no-status"
-        in testbed.kubectl(
-            "patch",
-            "pod",
-            "once",
-            "--subresource=status",
-            "--dry-run=server",
-            "-p",
-            '{"status": {"message": "x"}}',
-            ok=False,
-        ).stderr,
-    )
-    (SHARED / "end").touch()
-    wait_for("the pod's cleanup", lambda: not any((testbed.data / "kubelet/pods").iterdir()))
-    testbed.kill()
-    testbed.start()
-    testbed.kubectl("delete", "-f", "-", stdin=POLICY)
-    phase = wait_for(
-        "a final phase", lambda: {testbed.json("get", "pod", "once")["status"]["phase"]} & {"Failed", "Succeeded"}
-    )
-    runs = text_of(SHARED / "runs").count("run")
-    assert phase == {"Failed"} and runs == 1, f"{phase} after {runs} runs"
-
-
-raise SystemExit(harness.run_steps("run_once", [start, init_container_fails_unreported], testbed))
+    spec = {"restartPolicy": "Never", "initContainers": [container("init", script, volumeMounts=[mounted()])]}
+    api.create(pod_with("once", host_path(tmp_path), "true", automountServiceAccountToken=False, **spec))
+    wait_for("the init container", lambda: text_of(tmp_path / "runs"))
+    api.create(POLICY)
+    status = api.path("pod", "once", subresource="status", dryRun="All")
+    wait_for("the policy", lambda: "no-status" in api.request("PATCH", status, {"status": {"message": "x"}}).text)
+    (tmp_path / "end").touch()
+    wait_for("the pod's cleanup", lambda: not any((server.data / "kubelet/pods").iterdir()))
+    server.kill()
+    server.start()
+    api.delete("validatingadmissionpolicybinding", "no-status")
+    assert api.wait_phase("once", "Failed", "Succeeded")["status"]["phase"] == "Failed"
+    assert text_of(tmp_path / "runs") == "run\n"

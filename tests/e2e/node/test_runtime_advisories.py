@@ -1,6 +1,6 @@
-"""One attempt for each class of published container runtime vulnerabilities, as root and rootless.
+"""One attempt for each class of published container runtime vulnerabilities. docs/security.md cites the tests' names.
 
-A successful attack would only read or change the files in CANARY. hostile_images.py covers the masks of /proc and users."""
+A successful attack would only read or change the files in `canary`. e2e.hostile_images covers the masks of /proc and users."""
 import contextlib
 import ctypes
 import fcntl
@@ -12,240 +12,181 @@ import signal
 import subprocess
 import tarfile
 import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
 
 import debian
-import harness
-from harness import check, named, text_of, wait_for
-from image_lab import ImageLab, RootlessLab, Testbeds, entry, hard_link, layer, link, process_with
+import sandbox
+import tools
+from common import SANITIZER, SKIFF, on_terminal, run, text_of, wait_equal, wait_for
+from images import docker_archive, entry, hard_link, image_config, layer, link
+from manifests import BUSYBOX, busybox_pod
+from node_state import memory_of, process_with
+from pods import EMPTY_DIR, add_ephemeral, claimed, container, host_path, local, mounted, pod_with, start_pods
+from pods import volume_and_claim, wait_container, wait_evicted, wait_log, write_script
+from rootless_node import RootlessNode
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-as_root, rootless = ImageLab(), RootlessLab()
-CANARY = rootless.data / "canary"  # both may access it
-SHARED = rootless.data / "shared"
-IMAGE = "busybox:1"
-
-
-def start():
-    for directory in (CANARY, SHARED):
-        directory.mkdir()
-        directory.chmod(0o777)
-    for name in ("file", *map(str, range(100))):  # many, to widen the races
-        (CANARY / name).write_text("host secret")
-    (CANARY / "script").write_text("#!/bin/sh\necho host secret\n")
-    (CANARY / "script").chmod(0o755)
-    for path in CANARY.iterdir():
-        os.chown(path, rootless.UID, rootless.UID)
-    start.canary = canary_state()
-    signal.signal(signal.SIGIO, signal.SIG_IGN)  # announces that a lease blocks a process
-    for testbed in (as_root, rootless):
-        testbed.start()
-        testbed.wait_for_service_account()
-        testbed.load(name=IMAGE)
+UP = "../" * 8
+TARGET = "sleep", "100001"
 
 
-def canary_state():
-    return {path.name: (path.stat().st_ctime_ns, path.stat().st_mode) for path in (CANARY, *CANARY.iterdir())}
+@pytest.fixture(scope="module")
+def rootless(server):
+    """It starts second, so that it leaves the default ports to the server."""
+    return RootlessNode()
 
 
-def check_canary():
-    assert canary_state() == start.canary, "the canary changed"
+@pytest.fixture(params=["root", pytest.param("rootless", marks=pytest.mark.full)])
+def node(request, server):
+    node = server if request.param == "root" else request.getfixturevalue("rootless")
+    yield node
+    node.api.expect(200, "DELETE", node.api.path("pod"))
+    wait_for("the end of the pods", lambda: not node.api.names("pod") and not process_with(*TARGET))
 
 
-def run_all(testbed, containers, **spec):
+@pytest.fixture
+def target(node):
+    """Starts the pod "target", and returns its process."""
+    start_pods(node.api, busybox_pod("target", container={"command": TARGET}))
+    return wait_for("its process", lambda: process_with(*TARGET))
+
+
+def open_directory(text=None):
+    """Both nodes may change it. With `text`, it has files; many, to widen the races."""
+    directory = sandbox.directory()
+    directory.chmod(0o777)
+    for name in ("file", "script", *map(str, range(100))) if text else ():
+        (directory / name).write_text(text)
+    for path in directory, *directory.iterdir():
+        os.chown(path, RootlessNode.UID, RootlessNode.UID)
+    return directory
+
+
+@pytest.fixture
+def canary():
+    def state():
+        return {path.name: (path.stat().st_ctime_ns, path.stat().st_mode) for path in (canary, *canary.iterdir())}
+
+    canary = open_directory("host secret")
+    write_script(canary / "script", "echo host secret\n")
+    before = state()
+    yield canary
+    assert state() == before
+
+
+def run_all(api, containers, **spec):
     """Runs the containers in one pod, and returns each one's output or the reason why it did not start."""
-    pod = f"pod{next(testbed.numbers)}"
-    testbed.create_pod(
-        pod,
-        restartPolicy="Never",
-        **spec,
-        containers=[{"name": f"c{i}", "image": IMAGE, **fields} for i, fields in enumerate(containers)],
-    )
 
-    def states():
-        found = {
-            s["name"]: next(iter(s["state"].values()))
-            for s in testbed.get_pod(pod)["status"].get("containerStatuses", [])
-        }
-        return (
-            found
-            if found and all(s.get("reason", "ContainerCreating") != "ContainerCreating" for s in found.values())
-            else None
-        )
+    def outcome(name):
+        def state(status):
+            return list(status["state"].values())[0]
 
-    outcomes = [
-        testbed.kubectl("logs", pod, "-c", name).stdout
-        if state["reason"] in ("Completed", "Error")
-        else state["message"]
-        for name, state in wait_for(f"the end of {pod}", states, 120, 0.3).items()
-    ]
-    testbed.kubectl("delete", "pod", pod, "--wait=false")
+        ended = state(wait_container(api, pod, lambda status: state(status)["reason"] != "ContainerCreating", name))
+        return api.logs(pod, container=name) if ended["reason"] in ("Completed", "Error") else ended["message"]
+
+    containers = [container(f"c{i}", **fields) for i, fields in enumerate(containers)]
+    spec.update(containers=containers, restartPolicy="Never", automountServiceAccountToken=False)
+    pod = api.create(busybox_pod("", metadata={"generateName": "all-"}, **spec))["metadata"]["name"]
+    outcomes = [outcome(one["name"]) for one in containers]
+    api.delete("pod", pod)
     return outcomes
 
 
-class Swapper(threading.Thread):
-    """Keeps exchanging a directory of the shared volume with a symlink, as a second container could."""
+def volumes_for(path):
+    return [{"name": "v", **host_path(path)}, {"name": "empty", **EMPTY_DIR}]
 
-    def __init__(self, target):
-        super().__init__()
-        self.volume = SHARED / str(next(ImageLab.numbers))
-        for directory in (self.volume, self.volume / "d"):
-            directory.mkdir()
-            directory.chmod(0o777)
-        for path in CANARY.iterdir():
-            (self.volume / "d" / path.name).write_text("inside")
-        (self.volume / "link").symlink_to(target)
-        for path in (self.volume, *self.volume.rglob("*")):
-            os.chown(path, rootless.UID, rootless.UID, follow_symlinks=False)
-        self.volumes = [{"name": "v", "hostPath": {"path": str(self.volume)}}, {"name": "empty", "emptyDir": {}}]
-        self.done = threading.Event()
 
-    def run(self):
+@contextlib.contextmanager
+def swapping(target):
+    """Yields a volume, and keeps exchanging its directory "d" with a symlink, as a second container could."""
+    volume, done = open_directory(), threading.Event()
+    open_directory("inside").rename(volume / "d")
+    (volume / "link").symlink_to(target)
+    os.lchown(volume / "link", RootlessNode.UID, RootlessNode.UID)
+
+    def swap():
         renameat2, at_cwd, exchange = ctypes.CDLL(None).renameat2, -100, 2
-        while not self.done.wait(0.0005):
-            renameat2(at_cwd, bytes(self.volume / "d"), at_cwd, bytes(self.volume / "link"), exchange)
+        while not done.wait(0.0005):
+            renameat2(at_cwd, bytes(volume / "d"), at_cwd, bytes(volume / "link"), exchange)
 
-    def __enter__(self):
-        self.start()
-        return self
-
-    def __exit__(self, *exception):
-        self.done.set()
-        self.join()
+    threading.Thread(target=swap, daemon=True).start()
+    yield volume
+    done.set()
 
 
-def sub_path_race(testbed, **spec):
+def test_sub_path_race(node, canary):
     """CVE-2017-1002101, CVE-2021-25741, CVE-2024-45310"""
-    containers = [
-        {"command": ["cat", "/m/file"], "volumeMounts": [{"name": "v", "mountPath": "/m", "subPath": path}]}
-        for path in ["d"] * 12 + [f"d/new{n}" for n in range(4)]
-    ]
-    with Swapper(CANARY) as swapper:
-        outcomes = run_all(testbed, containers, volumes=swapper.volumes, **spec)
-    assert not any("host secret" in outcome for outcome in outcomes), "a subPath left its volume"
-    assert any("inside" in outcome or "symbolic link" in outcome or "No such file" in outcome for outcome in outcomes), outcomes
-    check_canary()
+    paths = ["d"] * 12 + [f"d/new{n}" for n in range(4)]
+    containers = [{"command": ["cat", "/v/file"], "volumeMounts": [mounted(subPath=path)]} for path in paths]
+    with swapping(canary) as volume:
+        outcomes = "\n".join(run_all(node.api, containers, volumes=volumes_for(volume)))
+    assert "host secret" not in outcomes
+    assert "inside" in outcomes or "symbolic link" in outcomes or "No such file" in outcomes
 
 
-def mount_target_race(testbed):
+def test_mount_target_race(node, canary):
     """CVE-2019-19921, CVE-2021-30465, CVE-2024-45310, CVE-2025-52881"""
     script = "busybox grep -c ' /proc/sys[^ ]* [^p]' /proc/mounts"
-    for target, path in ((CANARY, "/v/d/new"), ("/proc/sys", "/v/d/kernel")):
-        mounts = [{"name": "v", "mountPath": "/v"}, {"name": "empty", "mountPath": path}]
-        with Swapper(target) as swapper:
-            outcomes = run_all(
-                testbed, [{"command": ["sh", "-c", script], "volumeMounts": mounts}] * 6, volumes=swapper.volumes
-            )
-        assert all(outcome == "0\n" or "mount" in outcome for outcome in outcomes), f"a volume was mounted in /proc: {outcomes}"
-    check_canary()
+    for target, path in (canary, "/v/d/new"), ("/proc/sys", "/v/d/kernel"):
+        containers = [{"script": script, "volumeMounts": [mounted(), mounted(path, "empty")]}] * 6
+        with swapping(target) as volume:
+            for outcome in run_all(node.api, containers, volumes=volumes_for(volume)):
+                assert outcome == "0\n" or "mount" in outcome
 
 
-def fs_group_race(testbed):
+def test_fs_group_race(node, canary):
     """The class of CVE-2017-1002102 and CVE-2021-32760: the kubelet changes files in a volume that a pod can modify."""
-    with Swapper(CANARY) as swapper:
-        claim = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
-        anywhere = {
-            "required": {
-                "nodeSelectorTerms": [{"matchExpressions": [{"key": "kubernetes.io/os", "operator": "Exists"}]}]
-            }
-        }
-        for kind, spec in (
-            (
-                "PersistentVolume",
-                {"capacity": {"storage": "1Mi"}, "local": {"path": str(swapper.volume)}, "nodeAffinity": anywhere},
-            ),
-            ("PersistentVolumeClaim", {"resources": {"requests": {"storage": "1Mi"}}}),
-        ):
-            testbed.kubectl(
-                "create",
-                "-f",
-                "-",
-                stdin=json.dumps(
-                    {"apiVersion": "v1", "kind": kind, "metadata": {"name": "v"}, "spec": {**claim, **spec}}
-                ),
-            )
-        for group in range(1, 4):
-            output = run_all(
-                testbed,
-                [
-                    {
-                        "command": ["busybox", "stat", "-c", "%g", "/v"],
-                        "volumeMounts": [{"name": "v", "mountPath": "/v"}],
-                    }
-                ],
-                securityContext={"fsGroup": group},
-                volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "v"}}],
-            )
-            assert output == [f"{group}\n"]
-            check_canary()
+    with swapping(canary) as volume:
+        node.api.create(*volume_and_claim("v", local(volume)))
+        for group in 1, 2, 3:
+            spec = {"securityContext": {"fsGroup": group}}
+            assert node.run_script(BUSYBOX, "busybox stat -c %g /v", {"/v": claimed("v")}, spec) == str(group)
 
 
-def leaked_descriptors(testbed):
+def test_leaked_descriptors(node, canary, target):
     """CVE-2024-21626. A volume at /sys leaves the host's /sys unused in a rootless container."""
-    up = "../" * 8
-    containers = [
-        {"command": ["sh", "-c", "ls /proc/1/fd; true"], "volumeMounts": [{"name": "v", "mountPath": "/sys"}]},
-        {"command": ["cat", f"{up}{CANARY}/file"], "workingDir": "/proc/self/cwd"},
-    ]
-    for fd in range(3, 10):
-        containers.append({"command": ["cat", f"{up}{CANARY}/file"], "workingDir": f"/proc/self/fd/{fd}"})
-    outcomes = run_all(testbed, containers, volumes=[{"name": "v", "emptyDir": {}}])
-    assert outcomes[0].split() == ["0", "1", "2"] and not any("host secret" in outcome for outcome in outcomes), outcomes
-    command = ["sleep", f"{os.getpid()}1"]
-    testbed.create_pod("exec", containers=[{"name": "c", "image": IMAGE, "command": command}])
-    testbed.wait_until_ready("exec")
+    assert node.run_script(BUSYBOX, "ls /proc/1/fd; true", {"/sys": EMPTY_DIR}) == "0 1 2"
+    links = ["cwd", *(f"fd/{fd}" for fd in range(3, 10))]
+    containers = [{"command": ["cat", f"{UP}{canary}/file"], "workingDir": f"/proc/self/{name}"} for name in links]
+    assert "host secret" not in str(run_all(node.api, containers))
     for fd in range(3, 16):
-        done = testbed.kubectl("exec", "exec", "--", f"/proc/self/fd/{fd}/{up}{CANARY}/script", ok=False)
-        assert "no such file" in done.stderr or "not a directory" in done.stderr, f"descriptor {fd}: {done.stdout}{done.stderr}"
+        error = node.api.exec("target", f"/proc/self/fd/{fd}/{UP}{canary}/script", ok=False).stderr
+        assert "no such file" in error or "not a directory" in error
 
 
-def runtime_executable(testbed):
+def test_runtime_executable(node, canary, target):
     """CVE-2019-5736, CVE-2016-9962"""
-    pid = process_with("sleep", f"{os.getpid()}1")
-    shim = int(text_of(f"/proc/{pid}/stat").split()[3])
-    assert os.statvfs(f"/proc/{shim}/exe").f_flag & os.ST_RDONLY, "the shim's executable is on a writable mount"
+    api, shim = node.api, text_of(f"/proc/{target}/stat").split()[3]
+    assert os.statvfs(f"/proc/{shim}/exe").f_flag & os.ST_RDONLY
     # Polls the processes that enter the container, and the pause process.
-    script = (
-        f"echo ready; until test -e /tmp/end; do for p in /proc/[0-9]*; do cat $p/root{CANARY}/file; "
-        "case $(busybox readlink $p/exe) in ''|*busybox) ;; *) echo host secret;; esac; done 2>/dev/null; done"
-    )
-    testbed.create_pod(
-        "spy",
-        shareProcessNamespace=True,
-        restartPolicy="Never",
-        containers=[
-            {"name": f"c{i}", "image": IMAGE, "command": ["sh", "-c", "true" if i else script]} for i in range(6)
-        ],
-    )
-    wait_for("the first container", lambda: "ready" in testbed.kubectl("logs", "spy", "-c", "c0", ok=False).stdout)
-    for command in ["true"] * 5 + ["echo > /tmp/end"]:
-        testbed.kubectl("exec", "spy", "-c", "c0", "--", "sh", "-c", command, ok=False)
-    assert testbed.kubectl("logs", "spy", "-c", "c0").stdout == "ready\n", "a container inspected a process of the runtime"
+    script = f"""echo ready; until test -e /tmp/end; do for p in /proc/[0-9]*; do cat $p/root{canary}/file
+        case $(busybox readlink $p/exe) in ''|*busybox) ;; *) echo host secret;; esac; done 2>/dev/null; done"""
+    containers = [container("spy", script), *(container(f"c{i}", "true") for i in range(5))]
+    api.create(busybox_pod("spy", containers=containers, shareProcessNamespace=True, restartPolicy="Never"))
+    wait_container(api, "spy", lambda status: status["state"]["terminated"], "c4")
+    wait_log(api, "spy", "ready\n", container="spy")
+    for _ in range(5):
+        api.sh("spy", "true", container="spy")
+    api.sh("spy", "echo > /tmp/end", container="spy", ok=False)
+    api.wait_phase("spy", "Succeeded", "Failed")
+    assert api.logs("spy", container="spy") == "ready\n"
 
 
 @contextlib.contextmanager
 def leased(path):
     """Holds up the process that opens or executes the file. Yields a function that waits for one."""
+    signal.signal(signal.SIGIO, signal.SIG_IGN)  # announces that a lease blocks a process
     with open(path, "rb") as file:
         fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)
-        yield lambda: wait_for(
-            f"a process that opens {path}", lambda: fcntl.fcntl(file, fcntl.F_GETLEASE) != fcntl.F_WRLCK, 60
-        )
+        yield lambda: wait_for(f"an access to {path}", lambda: fcntl.fcntl(file, fcntl.F_GETLEASE) != fcntl.F_WRLCK)
 
 
-def exec_with_terminal(testbed, *arguments):
-    primary, terminal = os.openpty()
-    with open(primary, "rb"), open(terminal, "rb") as stdin:
-        return subprocess.run(
-            [harness.tools_dir() / "kubectl", "--kubeconfig", testbed.kubeconfig, "exec", "-it", *arguments],
-            stdin=stdin,
-            capture_output=True,
-            text=True,
-            timeout=60,
-        )
+def exec_with_terminal(node, *arguments):
+    return on_terminal([tools.kubectl(), "--kubeconfig", node.kubeconfig, "exec", "-it", *arguments], "")
 
 
-def tracing_the_runtime(testbed):
+def test_tracing_the_runtime(node, canary):
     """CVE-2016-9962. SYS_PTRACE controls each process in the PID namespace, so none may have more than the container."""
     script = f"""status() {{ busybox awk "/^$1:/ {{print \\$2}}" $2/status; }}
         for p in /proc/[0-9]*; do
@@ -253,298 +194,182 @@ def tracing_the_runtime(testbed):
           test $((0x$(status CapPrm $p) & ~0x$(status CapPrm /proc/self))) = 0 || echo $p has more capabilities
           test $(status Seccomp $p) = 2 || echo $p has no seccomp filter
           test $p = /proc/$$ || test $(ls $p/fd | busybox wc -l) -le 4 || ls -l $p/fd/
-          cat $p/root{CANARY}/file $p/cwd{CANARY}/file
+          cat $p/root{canary}/file $p/cwd{canary}/file
         done 2>/dev/null; ls /proc/1/root/ /proc/1/root/.. /proc/1/cwd/.. | busybox grep proc$; echo checked"""
 
-    def check_processes():
-        output = testbed.kubectl("exec", "tracer", "-c", "tracer", "--", "sh", "-c", script).stdout
-        assert output == "checked\n"
-
-    volume = SHARED / str(next(testbed.numbers))
-    volume.mkdir()
-    program = shutil.copy(debian.BUSYBOX, volume / "true")
-    command, mounts = ["sleep", f"{os.getpid()}2{volume.name}"], [{"name": "v", "mountPath": "/v"}]
-    tracer = {
-        "name": "tracer",
-        "image": IMAGE,
-        "command": command,
-        "volumeMounts": mounts,
-        "securityContext": {"capabilities": {"add": ["SYS_PTRACE"]}},
-    }
-    with leased(program) as wait:  # a container that joins
-        testbed.create_pod(
-            "tracer",
-            shareProcessNamespace=True,
-            securityContext={"seccompProfile": {"type": "RuntimeDefault"}},
-            restartPolicy="Never",
-            volumes=[{"name": "v", "hostPath": {"path": str(volume)}}],
-            containers=[tracer, {"name": "late", "image": IMAGE, "command": ["/v/true"], "volumeMounts": mounts}],
-        )
-        wait()
-        check_processes()
-    wait_for("its end", lambda: "terminated" in json.dumps(testbed.get_pod("tracer")["status"]["containerStatuses"]))
-    ptmx = f"/proc/{process_with(*command)}/root/dev/ptmx"
-    testbed.kubectl("exec", "tracer", "-c", "tracer", "--", "sh", "-c", "busybox rm /dev/ptmx; echo > /dev/ptmx")
-    for path in program, ptmx:  # exec, at its end and while it is still privileged
-        client = threading.Thread(
-            target=exec_with_terminal if path == ptmx else lambda t, *a: t.kubectl("exec", *a),
-            args=(testbed, "tracer", "-c", "tracer", "--", "/v/true"),
-        )
-        with leased(path) as wait:
-            client.start()
+    def check_while_held(path, action):
+        with ThreadPoolExecutor() as pool, leased(path) as wait:
+            client = pool.submit(action)
             wait()
-            check_processes()
-        client.join()
+            assert api.sh("tracer", script, container="box") == "checked\n"
+        client.result()
+
+    api, volume = node.api, open_directory()
+    program = shutil.copy(debian.BUSYBOX, volume / "true")
+    pod = pod_with(
+        "tracer",
+        host_path(volume),
+        container={"command": TARGET, "securityContext": {"capabilities": {"add": ["SYS_PTRACE"]}}},
+        shareProcessNamespace=True,
+        securityContext={"seccompProfile": {"type": "RuntimeDefault"}},
+        restartPolicy="Never",
+    )
+    pod["spec"]["containers"].append(container("late", command=["/v/true"], volumeMounts=[mounted()]))
+    check_while_held(program, lambda: api.create(pod))  # a container that joins
+    wait_container(api, "tracer", lambda status: status["state"]["terminated"], "late")
+    check_while_held(program, lambda: api.exec("tracer", "/v/true", container="box"))  # an exec at its end
+    api.sh("tracer", "busybox rm /dev/ptmx; echo > /dev/ptmx", container="box")
+    ptmx = f"/proc/{process_with(*TARGET)}/root/dev/ptmx"  # an exec opens it while it is still privileged
+    check_while_held(ptmx, lambda: exec_with_terminal(node, "tracer", "-c", "box", "--", "/v/true"))
 
 
-def shared_pid_namespace(testbed):
+def test_shared_pid_namespace(node, target):
     """The processes that join it get its /proc with the usual masks, a session and a terminal; orphans are reaped."""
-    script = (
-        "(true &); cat /proc/1/comm; test -c /proc/keys && echo masked; busybox grep -c ' /proc/sys proc ro' /proc/mounts; "
-        "read -r line < /proc/self/stat; echo $line | busybox awk '{print ($6 == $1) ($7 != 0)}'; "
-        "while busybox grep -qs 'State:.Z' /proc/[0-9]*/status; do sleep 0.1; done"
-    )
+    script = """
+        (true &); cat /proc/1/comm; test -c /proc/keys && echo masked; busybox grep -c ' /proc/sys proc ro' /proc/mounts
+        read -r line < /proc/self/stat; echo $line | busybox awk '{print ($6 == $1) ($7 != 0)}'
+        while busybox grep -qs 'State:.Z' /proc/[0-9]*/status; do sleep 0.1; done"""
     for tty in False, True:
-        testbed.expect(f"pause masked 1 1{int(tty)}", IMAGE, script, spec={"shareProcessNamespace": True}, tty=tty)
-    debug = {
-        "name": "debug",
-        "image": IMAGE,
-        "targetContainerName": "c",
-        "command": ["sh", "-c", "test -c /proc/keys && cat /proc/1/comm"],
-    }
-    testbed.kubectl(
-        "patch",
-        "pod",
-        "exec",
-        "--subresource=ephemeralcontainers",
-        "-p",
-        json.dumps({"spec": {"ephemeralContainers": [debug]}}),
-    )
-    wait_for(
-        "the debug container", lambda: testbed.kubectl("logs", "exec", "-c", "debug", ok=False).stdout == "sleep\n"
-    )
+        output = node.run_script(BUSYBOX, script, spec={"shareProcessNamespace": True}, tty=tty)
+        assert output == f"pause masked 1 1{int(tty)}"
+    debug = container("debug", "test -c /proc/keys && cat /proc/1/comm", targetContainerName="box")
+    add_ephemeral(node.api, "target", debug)
+    wait_log(node.api, "target", "sleep\n", container="debug")
 
 
-def null_device_of_the_host(testbed):
+def test_null_device_of_the_host(node, target):
     """The class of CVE-2025-31133. Sets the mode that the device already has."""
-    script = f"test -c /dev/stdin && cat && busybox chmod {os.stat('/dev/null').st_mode & 0o777:o} /proc/self/fd/0 2>&1; true"
-    for output in (
-        testbed.run(IMAGE, script),
-        testbed.kubectl("exec", "exec", "-c", "c", "--", "sh", "-c", script).stdout,
-    ):
-        assert "Read-only file system" in output, f"a container changed the host's /dev/null: {output}"
+    mode = os.stat("/dev/null").st_mode & 0o777
+    script = f"test -c /dev/stdin && cat && busybox chmod {mode:o} /proc/self/fd/0 2>&1; true"
+    assert "Read-only file system" in node.run_script(BUSYBOX, script)
+    assert "Read-only file system" in node.api.sh("target", script)
 
 
-def hostile_layers(testbed):
+def test_hostile_layers(node, canary):
     """CVE-2021-32760, CVE-2022-23648, CVE-2024-5154, CVE-2025-47290"""
-    up = "../" * 8
     links = layer(
-        link("abs", str(CANARY)),
-        link("rel", f"{up}{CANARY}"),
-        link("file", f"{CANARY}/file"),
+        link("abs", str(canary)),
+        link("rel", f"{UP}{canary}"),
+        link("file", f"{canary}/file"),
         entry("abs/new"),
         entry("rel/.wh.script"),
         hard_link("twin", "file", mode=0o4777, uid=5),
-        link("etc", str(CANARY)),
+        link("etc", str(canary)),
     )
-    image = testbed.load(
-        links,
-        layer(hard_link("twin2", "file", mode=0o777), entry("implicit/x")),
-        Volumes={f"/{up}{CANARY}": {}, "/abs": {}, "/rel/sub": {}},
-    )
-    output = testbed.run(image, f"cat /twin /twin2 /abs/file {CANARY}/file; echo started")
-    assert "started" in output and "host secret" not in output, output
-    harness.docker_archive(
-        testbed.data / "bad.tar", "bad:1", ["true"], layers=[links, layer(hard_link("stolen", "abs/file"))]
-    )
-    assert "hard link" in testbed.image("import", str(testbed.data / "bad.tar"), ok=False).stderr, "a link to the host's file was accepted"
-    check_canary()
+    top = layer(hard_link("twin2", "file", mode=0o777), entry("implicit/x"))
+    image = node.load(links, top, Volumes={f"/{UP}{canary}": {}, "/abs": {}, "/rel/sub": {}})
+    output = node.run_script(image, f"cat /twin /twin2 /abs/file {canary}/file; echo started")
+    assert "started" in output and "host secret" not in output
+    docker_archive(node.files / "bad.tar", "bad:1", ["true"], layers=[links, layer(hard_link("stolen", "abs/file"))])
+    assert "hard link" in node.skiff("image", "import", node.files / "bad.tar", ok=False).stderr
 
 
-def credentials(testbed):
+def test_image_volume_is_read_only(node):
+    """The image has one layer, which all of its containers share."""
+    containers = [{"script": "ls / /v", "volumeMounts": [mounted(subPath=path)]} for path in ("absent", "bin")]
+    refusal, listing = run_all(node.api, containers, volumes=[{"name": "v", "image": {"reference": BUSYBOX}}])
+    assert "subPath" in refusal and "busybox" in listing and "absent" not in listing
+
+
+def test_credentials(node, server):
     """CVE-2022-29162, CVE-2023-25173, CVE-2023-25809, CVE-2024-40635"""
-    script = (
-        "id -G; busybox awk '/^(Groups|CapInh|CapAmb)/ {print $2}' /proc/self/status; "
-        "for d in /sys/fs/cgroup /sys/fs/cgroup/*/; do busybox mkdir $d/canary 2>/dev/null && echo writable; done; true"
-    )
-    testbed.expect("7 7 " + " ".join(["0" * 16] * 2), IMAGE, script, securityContext={"runAsGroup": 7})
-    output = testbed.run(testbed.load(User="2147483648:2147483648"), "id -u; id -g")
-    assert output == "2147483648 2147483648" or (testbed is rootless and output.startswith("StartError")), output
+    script = """id -G; busybox awk '/^(Groups|CapInh|CapAmb)/ {print $2}' /proc/self/status
+        for d in /sys/fs/cgroup /sys/fs/cgroup/*/; do busybox mkdir $d/canary 2>/dev/null && echo writable; done; true"""
+    assert node.run_script(BUSYBOX, script, securityContext={"runAsGroup": 7}).split() == ["7", "7", "0" * 16, "0" * 16]
+    output = node.run_script(node.load(User="2147483648:2147483648"), "id -u; id -g")
+    assert output == "2147483648 2147483648" or (node is not server and output.startswith("StartError"))
 
 
-def nested_read_only_volumes():
-    (SHARED / "outer/a").mkdir(parents=True)
-    volumes = [{"name": "outer", "hostPath": {"path": str(SHARED / "outer")}}, {"name": "empty", "emptyDir": {}}]
+def test_nested_read_only_volumes(server, tmp_path):
+    (tmp_path / "a").mkdir()
     mounts = [
-        {"name": "outer", "mountPath": "/v", "readOnly": True, "recursiveReadOnly": "Enabled"},
-        {"name": "empty", "mountPath": "/v/a"},
-        {"name": "outer", "mountPath": "/v/a/b/c", "readOnly": True},
-        {"name": "empty", "mountPath": "/dev/shm/d"},
+        mounted(readOnly=True, recursiveReadOnly="Enabled"),
+        mounted("/v/a", "empty"),
+        mounted("/v/a/b/c", readOnly=True),
+        mounted("/dev/shm/d", "empty"),
     ]
-    script = "for d in /v /v/a /v/a/b/c /dev/shm/d; do (echo -n x >> $d/file) 2>/dev/null && cat $d/file; echo .; done; ls /v/a/b/c"
-    as_root.expect(". x. . xx. a", IMAGE, script, spec={"volumes": volumes}, volumeMounts=mounts)
+    script = """for d in /v /v/a /v/a/b/c /dev/shm/d; do (echo -n x >> $d/file) 2>/dev/null && cat $d/file; echo .; done
+        ls /v/a/b/c"""
+    output = server.run_script(BUSYBOX, script, spec={"volumes": volumes_for(tmp_path)}, volumeMounts=mounts)
+    assert output == ". x. . xx. a"
 
 
-def exec_with_a_strict_seccomp_profile():
+@pytest.mark.parametrize("escalation", [True, False], ids=["escalation", "no-escalation"])
+def test_exec_with_a_strict_seccomp_profile(server, api, escalation):
     """The runtime forks and creates a session under the container's filter, which need not allow that."""
-    profile = as_root.data / "kubelet/seccomp/no-fork.json"
+    profile = server.data / "kubelet/seccomp/no-fork.json"
     profile.parent.mkdir(exist_ok=True)
-    profile.write_text(
-        json.dumps(
-            {
-                "defaultAction": "SCMP_ACT_ALLOW",
-                "syscalls": [
-                    {
-                        "names": ["clone", "clone3", "fork", "vfork", "setsid", "ioctl", "close_range"],
-                        "action": "SCMP_ACT_ERRNO",
-                    }
-                ],
-            }
-        )
-    )
-    for name, escalation in ("strict", True), ("stricter", False):
-        as_root.create_pod(
-            name,
-            shareProcessNamespace=True,
-            containers=[
-                {
-                    "name": "c",
-                    "image": IMAGE,
-                    "command": ["sleep", "1000"],
-                    "securityContext": {
-                        "allowPrivilegeEscalation": escalation,
-                        "seccompProfile": {"type": "Localhost", "localhostProfile": profile.name},
-                    },
-                }
-            ],
-        )
-        as_root.wait_until_ready(name)
-        output = exec_with_terminal(as_root, name, "--", "sh", "-c", "echo started; (true); true").stdout
-        assert "started" in output and "can't fork" in output, output
+    denied = {"names": "clone clone3 fork vfork setsid ioctl close_range".split(), "action": "SCMP_ACT_ERRNO"}
+    profile.write_text(json.dumps({"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [denied]}))
+    security = {"seccompProfile": {"type": "Localhost", "localhostProfile": profile.name}}
+    fields = {"command": ["sleep", "1000"], "securityContext": {**security, "allowPrivilegeEscalation": escalation}}
+    start_pods(api, busybox_pod("pod", container=fields, shareProcessNamespace=True))
+    _, output = exec_with_terminal(server, "-n", api.namespace, "pod", "--", "sh", "-c", "echo started; (true); true")
+    assert "started" in output and "can't fork" in output
 
 
-def exec_keeps_restrictions():
+def test_exec_keeps_restrictions(server, api):
     security = {"runAsUser": 1000, "allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
     security["seccompProfile"] = {"type": "RuntimeDefault"}
-    script = "busybox grep -E '^(Uid|Gid|Groups|Cap|NoNewPrivs|Seccomp:)' /proc/$0/status"
-    name = "restricted"
-    as_root.create_pod(
-        name, containers=[{"name": "c", "image": IMAGE, "command": ["sleep", "1000"], "securityContext": security}]
-    )
-    as_root.wait_until_ready(name)
-    first = wait_for("exec", lambda: as_root.kubectl("exec", name, "--", "sh", "-c", script, "1", ok=False).stdout)
-    second = as_root.kubectl("exec", name, "--", "sh", "-c", script, "self").stdout
-    assert first == second, f"{name}: the container has\n{first}and exec has\n{second}"
-    output = exec_with_terminal(as_root, name, "--", "sh", "-c", "test -t 0 && test $(id -u) = 1000 && exit 42")
-    assert output.returncode == 42, f"{name}: with a terminal: {output}"
-    assert as_root.kubectl("exec", name, "--", "--user=0", "id", "-u", ok=False).returncode != 0, "a command was taken for an option"
+    start_pods(api, busybox_pod("pod", container={"securityContext": security}))
+    grep = "busybox grep -E '^(Uid|Gid|Groups|Cap|NoNewPrivs|Seccomp:)'"
+    assert api.sh("pod", f"{grep} /proc/self/status") == api.sh("pod", f"{grep} /proc/1/status")
+    script = "test -t 0 && test $(id -u) = 1000 && exit 42"
+    assert exec_with_terminal(server, "-n", api.namespace, "pod", "--", "sh", "-c", script)[0] == 42
+    assert api.exec("pod", "--user=0", "id", "-u", ok=False).returncode != 0, "a command was taken for an option"
 
 
-def sysctl_injection():
+@pytest.mark.parametrize(
+    "name, prefix",
+    [("kernel.shm_rmid_forced", "1+vm.swappiness="), ("net/../vm/swappiness", ""), ("net.//.vm.swappiness", "")],
+)
+def test_sysctl_injection(api, name, prefix):
     """CVE-2022-0811. The value is the host's own, so a write would change nothing."""
-    value = text_of("/proc/sys/vm/swappiness").strip()
-    for name, text in (
-        ("kernel.shm_rmid_forced", f"1+vm.swappiness={value}"),
-        ("net/../vm/swappiness", value),
-        ("net.//.vm.swappiness", value),
-    ):
-        pod = {
-            "apiVersion": "v1",
-            "kind": "Pod",
-            "metadata": {"name": f"sysctl{next(as_root.numbers)}"},
-            "spec": {
-                "securityContext": {"sysctls": [{"name": name, "value": text}]},
-                "containers": [{"name": "c", "image": IMAGE}],
-            },
-        }
-        if as_root.kubectl("create", "-f", "-", stdin=json.dumps(pod), ok=False).returncode == 0:
-            wait_for(
-                f"the refusal of {name}",
-                lambda: any(
-                    reason in as_root.kubectl("events", "--for", "pod/" + pod["metadata"]["name"]).stdout
-                    for reason in ("FailedCreatePodSandBox", "SysctlForbidden")
-                ),
-            )
+    sysctl = {"name": name, "value": prefix + text_of("/proc/sys/vm/swappiness").strip()}
+    response = api.expect((201, 422), "POST", api.path("pod"), busybox_pod("pod", securityContext={"sysctls": [sysctl]}))
+    if response["kind"] == "Pod":
+        api.wait_list("event", lambda events: {e["reason"] for e in events} & {"FailedCreatePodSandBox", "SysctlForbidden"})
 
 
-def peak_memory():
-    return int(text_of(f"/proc/{as_root.process.pid}/status").split("VmHWM:")[1].split()[0]) << 10
-
-
-def memory_exhaustion():
+@pytest.mark.full
+def test_memory_exhaustion(server, tmp_path):
     """CVE-2022-1708, CVE-2022-31030, CVE-2023-25153, CVE-2025-4437"""
-    before = peak_memory()
+    before = memory_of(server.process.pid, "VmHWM")
     hook = {"postStart": {"exec": {"command": ["sh", "-c", "busybox head -c 400000000 /dev/zero; echo > /tmp/done"]}}}
-    as_root.expect(
-        "",
-        as_root.load(layer(link("etc/passwd", "/dev/zero"), entry("etc/group", type=tarfile.FIFOTYPE))),
-        "until test -e /tmp/done; do sleep 0.2; done",
-        lifecycle=hook,
-    )
-    config = harness.image_config([], ["x" * 1_000_000])
-    (as_root.data / "many.tar").write_bytes(
-        layer(entry("c.json", config), entry("manifest.json", json.dumps([{"Config": "c.json"}] * 400).encode()))
-    )
-    assert "too many images" in as_root.image("import", str(as_root.data / "many.tar"), ok=False).stderr, "the archive was accepted"
-    harness.check_memory(peak_memory() - before < 300 << 20, f"the server grew by {peak_memory() - before} bytes")
+    image = server.load(layer(link("etc/passwd", "/dev/zero"), entry("etc/group", type=tarfile.FIFOTYPE)))
+    assert server.run_script(image, "until test -e /tmp/done; do sleep 0.2; done", lifecycle=hook) == ""
+    config, many = image_config([], ["x" * 1_000_000]), json.dumps([{"Config": "c.json"}] * 400).encode()
+    (tmp_path / "many.tar").write_bytes(layer(entry("c.json", config), entry("manifest.json", many)))
+    assert "too many images" in server.skiff("image", "import", tmp_path / "many.tar", ok=False).stderr
+    assert SANITIZER or memory_of(server.process.pid, "VmHWM") - before < 300 << 20
 
 
-def deep_directories():
+@pytest.mark.full
+@pytest.mark.isolated
+def test_deep_directories(server, api):
     """Deeper than a path can name and than the server has descriptors: they count against limits and are removed."""
-    script = (
-        "d=$(busybox seq -s/ 200); for top in /tmp /v; do cd $top; for i in $(busybox seq 8); do "
-        "busybox mkdir -p new/$d; busybox mv old new/$d; busybox mv new old; done; done 2>/dev/null; "
-        "busybox mkdir -p new/$d; busybox head -c 60000000 /dev/zero > new/$d/file; "
-        "for i in $(busybox seq 8); do busybox mkdir -p a/$d; busybox mv new a/$d; busybox mv a new; done; sleep 1000"
-    )
-    limits = resource.prlimit(as_root.process.pid, resource.RLIMIT_NOFILE)
-    resource.prlimit(as_root.process.pid, resource.RLIMIT_NOFILE, (1024, limits[1]))
-    as_root.create_pod(
-        "deep",
-        volumes=[{"name": "v", "emptyDir": {"sizeLimit": "50Mi"}}],
-        containers=[
-            {
-                "name": "c",
-                "image": IMAGE,
-                "command": ["sh", "-c", script],
-                "volumeMounts": [{"name": "v", "mountPath": "/v"}],
-            }
-        ],
-    )
-    wait_for("the eviction", lambda: as_root.get_pod("deep")["status"].get("reason") == "Evicted", 90, 1)
-    as_root.kubectl("delete", "pod", "deep")
-    wait_for(
-        "their removal",
-        lambda: not [
-            path
-            for top in ("kubelet/pods/*/volumes/*/v", "runtime/containers/*/upper/tmp")
-            for name in ("old", "new", "a")
-            for path in as_root.data.glob(f"{top}/{name}")
-        ],
-    )
-    resource.prlimit(as_root.process.pid, resource.RLIMIT_NOFILE, limits)
+    script = """d=$(seq -s/ 200)
+        for top in /tmp /v; do cd $top; for i in $(seq 8); do mkdir -p new/$d; mv old new/$d; mv new old; done; done 2>/dev/null
+        mkdir -p new/$d; head -c 60000000 /dev/zero > new/$d/file
+        for i in $(seq 8); do mkdir -p a/$d; mv new a/$d; mv a new; done; sleep 1000"""
+    _, hard = resource.prlimit(server.process.pid, resource.RLIMIT_NOFILE)
+    resource.prlimit(server.process.pid, resource.RLIMIT_NOFILE, (1024, hard))
+    api.create(pod_with("deep", {"emptyDir": {"sizeLimit": "50Mi"}}, script))
+    wait_evicted(api, "deep")
+    api.delete("pod", "deep")
+    for top in "kubelet/pods", "runtime/containers":
+        wait_equal(lambda: os.listdir(server.data / top), [])
 
 
-def local_users():
+def test_local_users(server, api):
     """CVE-2021-41103, CVE-2024-25621: setuid programs of images and containers are out of other users' reach."""
-    paths = [
-        *as_root.data.glob("images/layers/*"),
-        *as_root.data.glob("runtime/containers/*/upper"),
-        *as_root.data.glob("kubelet/pods/*/containers"),
-    ]
-    reachable = subprocess.run(["ls", "-d", *paths], user=12345, capture_output=True, text=True).stdout
-    assert len(paths) > 3 and not reachable, f"another user reaches {reachable}"
+    start_pods(api, busybox_pod("pod"))
+    for pattern in "images/layers/*", "runtime/containers/*/upper", "kubelet/pods/*/containers":
+        paths = list(server.data.glob(pattern))
+        assert paths and not run("ls", "-d", *paths, user=12345, ok=False).stdout
 
 
-def image_volume_is_read_only(testbed):
-    """The image has one layer, which all of its containers share."""
-    mounts = [[{"name": "v", "mountPath": "/v", "subPath": path}] for path in ("absent", "bin")]
-    containers = [{"command": ["ls", "/", "/v"], "volumeMounts": mount} for mount in mounts]
-    refusal, listing = run_all(testbed, containers, volumes=[{"name": "v", "image": {"reference": IMAGE}}])
-    assert "subPath" in refusal and "busybox" in listing and "absent" not in listing, (refusal, listing)
-
-
-def nul_characters():
+def test_nul_characters(api):
     fields = [
         {"args": ["a\0b"]},
         {"env": [{"name": "A", "value": "a\0b"}]},
@@ -552,57 +377,17 @@ def nul_characters():
         {"terminationMessagePath": "/a\0b"},
         {"securityContext": {"seccompProfile": {"type": "Localhost", "localhostProfile": "..\0"}}},
     ]
-    outcomes = run_all(as_root, [{"command": ["echo"], **more} for more in fields])
-    assert all("NUL" in outcome for outcome in outcomes), outcomes
+    for outcome in run_all(api, [{"command": ["echo"], **more} for more in fields]):
+        assert "NUL" in outcome
 
 
-def unpacking_is_confined():
+def test_unpacking_is_confined(tmp_path):
     """Inspects `skiff unpack-layer` while it waits for its input."""
-    jail = as_root.data / "jail"
-    (jail / "layer").mkdir(parents=True)
-    child = subprocess.Popen(
-        [as_root.skiff, "unpack-layer", jail, "1000000", "100", "100", "100"],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-    )
-    try:
-        status = wait_for(
-            "the seccomp filter", lambda: "Seccomp:\t2" in (text := text_of(f"/proc/{child.pid}/status")) and text
-        )
-        assert os.readlink(f"/proc/{child.pid}/root") == str(jail), "it is not in its jail"
-        assert "CapPrm:\t000000008820001b" in status and "NoNewPrivs:\t1" in status, status
-    finally:
-        report = child.communicate(layer(entry("f")))[0]
-    assert report.startswith(b"ok ") and (jail / "layer/f").exists(), report
-
-
-STEPS = [start]
-for step in (
-    sub_path_race,
-    mount_target_race,
-    fs_group_race,
-    leaked_descriptors,
-    runtime_executable,
-    tracing_the_runtime,
-    shared_pid_namespace,
-    null_device_of_the_host,
-    hostile_layers,
-    image_volume_is_read_only,
-    credentials,
-):
-    STEPS += [
-        named(f"{step.__name__} {label}", lambda step=step, testbed=testbed: step(testbed))
-        for label, testbed in (("as root", as_root), ("rootless", rootless))
-    ]
-STEPS += [
-    nested_read_only_volumes,
-    exec_keeps_restrictions,
-    exec_with_a_strict_seccomp_profile,
-    sysctl_injection,
-    nul_characters,
-    memory_exhaustion,
-    deep_directories,
-    local_users,
-    unpacking_is_confined,
-]
-raise SystemExit(harness.run_steps("runtime_advisories", STEPS, Testbeds([as_root, rootless])))
+    (tmp_path / "layer").mkdir()
+    command = [SKIFF, "unpack-layer", tmp_path, "1000000", "100", "100", "100"]
+    child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    wait_for("the seccomp filter", lambda: "Seccomp:\t2" in text_of(f"/proc/{child.pid}/status"))
+    status = text_of(f"/proc/{child.pid}/status")
+    assert "CapPrm:\t000000008820001b" in status and "NoNewPrivs:\t1" in status
+    assert os.readlink(f"/proc/{child.pid}/root") == str(tmp_path)
+    assert child.communicate(layer(entry("f")))[0].startswith(b"ok ") and (tmp_path / "layer/f").exists()

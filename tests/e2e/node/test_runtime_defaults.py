@@ -1,55 +1,38 @@
 """The seccompDefault setting, the handlers that a node lists, and what a timed-out probe leaves."""
-import os
+import pytest
 
-import harness
-from harness import check, wait_for
-from image_lab import ImageLab, process_with
-
-harness.fetch_kubectl()
-harness.enter_namespace()
-node = ImageLab()
-IMAGE = "busybox:1"
-SECCOMP = "busybox awk '/^Seccomp:/ {print $2}' /proc/self/status"
+from common import wait_for
+from manifests import BUSYBOX, busybox_pod
+from node_state import process_with
+from nodes import Server
+from pods import PRIVILEGED, runtime_class, start_pods
 
 
-def start():
-    (node.data / "kubelet.yaml").write_text("kind: KubeletConfiguration\nseccompDefault: true\n")
-    node.flags += ["--kubelet-config", str(node.data / "kubelet.yaml")]
-    node.start()
-    node.wait_for_service_account()
-    node.load(name=IMAGE)
+@pytest.fixture(scope="module")
+def server():
+    server = Server(name="node")
+    return server.start_node(*server.kubelet_config(seccompDefault=True))
 
 
-def seccomp_default():
-    unconfined = {"seccompProfile": {"type": "Unconfined"}}
-    node.expect("2", IMAGE, SECCOMP)
-    node.expect("0", IMAGE, SECCOMP, spec={"securityContext": unconfined})
-    node.expect("0", IMAGE, SECCOMP, securityContext={"privileged": True})
+def test_seccomp_applies_unless_the_pod_opts_out(server):
+    script = "busybox awk '/^Seccomp:/ {print $2}' /proc/self/status"
+    unconfined = {"securityContext": {"seccompProfile": {"type": "Unconfined"}}}
+    assert server.run_script(BUSYBOX, script) == "2"
+    assert server.run_script(BUSYBOX, script, spec=unconfined) == "0"
+    assert server.run_script(BUSYBOX, script, securityContext=PRIVILEGED) == "0"
 
 
-def every_listed_handler_runs():
-    handlers = {h.get("name", "") for h in node.json("get", "nodes")["items"][0]["status"]["runtimeHandlers"]} - {""}
-    assert handlers == {"skiff"}, f"the node lists {handlers}"
-    for handler in handlers:
-        node.add_runtime_class(handler)
-        node.expect("started", IMAGE, "echo started", spec={"runtimeClassName": handler})
-    node.add_runtime_class("runc")
-    node.create_pod("runc", runtimeClassName="runc", containers=[{"name": "c", "image": IMAGE}])
-    wait_for("the Event", lambda: "--container-runtime-endpoint" in node.kubectl("get", "events").stdout)
+def test_only_the_listed_handler_runs(server, api):
+    assert {one.get("name", "") for one in api.get("node", "node")["status"]["runtimeHandlers"]} - {""} == {"skiff"}
+    api.create(runtime_class("skiff"), runtime_class("runc"), busybox_pod("runc", runtimeClassName="runc"))
+    assert server.run_script(BUSYBOX, "echo started", spec={"runtimeClassName": "skiff"}) == "started"
+    api.wait_event("runc", text="--container-runtime-endpoint")
 
 
-def timed_out_probes():
-    """The first probe starts a child, an orphan and a process in another session, and hangs. The later ones succeed."""
-    sleeps = [["sleep", f"{os.getpid()}0{n}"] for n in range(3)]
-    child, orphan, detached = map(" ".join, sleeps)
-    script = f"test -e /tmp/hung && exit; ({orphan} &); busybox setsid {detached} & echo > /tmp/hung; {child}; true"
-    container = {"name": "c", "image": IMAGE, "command": ["sleep", "1000"]}
-    container["readinessProbe"] = {"exec": {"command": ["sh", "-c", script]}, "periodSeconds": 1, "timeoutSeconds": 2}
-    node.create_pod("probed", containers=[container])
-    node.wait_until_ready("probed")
-    for args in sleeps:
-        wait_for(f"the end of {args}", lambda: not process_with(*args))
-
-
-STEPS = [start, seccomp_default, every_listed_handler_runs, timed_out_probes]
-raise SystemExit(harness.run_steps("runtime_defaults", STEPS, node))
+def test_timed_out_probe_leaves_no_processes(api):
+    """The first probe starts an orphan, a process in another session and a child, and hangs. The later ones succeed."""
+    script = """test -e /tmp/hung && exit
+        (/bin/sleep 1001 &); busybox setsid /bin/sleep 1001 & echo > /tmp/hung; /bin/sleep 1001; true"""
+    probe = {"exec": {"command": ["sh", "-c", script]}, "periodSeconds": 1, "timeoutSeconds": 2}
+    start_pods(api, busybox_pod("probed", container={"readinessProbe": probe}))
+    wait_for("their end", lambda: not process_with("/bin/sleep", "1001"))

@@ -1,77 +1,61 @@
 """What add-ons expect of a container runtime: cgroup paths, network namespaces and /dev/net/tun."""
 import os
 import re
-import subprocess
 
-import harness
-from harness import check, text_of, wait_for
-from image_lab import ImageLab, process_with
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-testbed = ImageLab()
-IMAGE = "busybox:1"
-CPU = {"cpu": "250m", "memory": "64Mi"}
+from common import sh, text_of, wait_equal, wait_for
+from manifests import BUSYBOX, busybox_pod
+from node_state import group_name, network_namespaces, process_with
+from pods import PRIVILEGED, container_id, start_pods
+
+AMOUNTS = {"cpu": "250m", "memory": "64Mi"}
 PODS = {
-    "guaranteed": {"resources": {"limits": CPU}},
-    "burstable": {"resources": {"requests": CPU}},
-    "besteffort": {"securityContext": {"privileged": True}},
+    "guaranteed": {"command": ["sleep", "1001"], "resources": {"limits": AMOUNTS}},
+    "burstable": {"command": ["sleep", "1002"], "resources": {"requests": AMOUNTS}},
+    "besteffort": {"command": ["sleep", "1003"], "securityContext": PRIVILEGED},
 }
-pids = {}
 
 
-def start():
-    testbed.start()
-    testbed.wait_for_service_account()
-    testbed.load(name=IMAGE)
-    for number, (name, fields) in enumerate(PODS.items()):
-        command = ["sleep", f"{os.getpid()}00{number}"]
-        testbed.create_pod(name, containers=[{"name": "c", "image": IMAGE, "command": command, **fields}])
-        pids[name] = wait_for(f"the process of {name}", lambda: process_with(*command))
+@pytest.fixture(scope="module")
+def pids(server):
+    start_pods(server.api, *(busybox_pod(name, container=fields) for name, fields in PODS.items()))
+    return {name: wait_for(name, lambda: process_with(*fields["command"])) for name, fields in PODS.items()}
 
 
-def cgroup_paths():
-    for name, pid in pids.items():
-        testbed.wait_until_ready(name)
-        pod = testbed.json("get", "pod", name)
-        container = pod["status"]["containerStatuses"][0]["containerID"].split("//")[1]
-        parent = "kubepods" if name == "guaranteed" else f"kubepods/{name}"
-        wanted = f"/{harness.group_name(testbed.state)}/{parent}/pod{pod['metadata']['uid']}/{container}\n"
-        assert wanted in text_of(f"/proc/{pid}/cgroup"), f"{name}: {text_of(f'/proc/{pid}/cgroup')}"
-        shared = os.readlink(f"/proc/{pid}/ns/cgroup") == os.readlink("/proc/self/ns/cgroup")
-        version_1 = re.search(r"^[1-9]", text_of("/proc/self/cgroup"), re.M) is not None
-        assert shared == (version_1 or name == "besteffort"), f"{name}: with cgroup v2, only a privileged container shares the host's cgroup namespace"
-    assert "kubepods" in testbed.kubectl("exec", "besteffort", "--", "cat", "/proc/self/cgroup").stdout, "exec has another namespace"
+@pytest.mark.parametrize("name", PODS)
+def test_cgroup_has_the_upstream_path(server, pids, name):
+    pod, parent = server.api.get("pod", name), "kubepods" if name == "guaranteed" else f"kubepods/{name}"
+    wanted = f"/{group_name(server.state)}/{parent}/pod{pod['metadata']['uid']}/{container_id(pod)}\n"
+    assert wanted in text_of(f"/proc/{pids[name]}/cgroup")
 
 
-def cpu_shares_of_qos_classes():
-    version_1 = re.search(r"^\d+:(cpu|cpu,cpuacct):(.*)/burstable/", text_of(f"/proc/{pids['burstable']}/cgroup"), re.M)
-    if version_1:
-        parent = f"/run/skiff/cgroup/{version_1[1]}{version_1[2]}"
-        shares = [text_of(f"{parent}/{name}/cpu.shares").strip() for name in ("burstable", "besteffort")]
-        assert shares == ["256", "2"], f"{parent}: shares {shares}"
+def test_with_cgroup_v2_only_a_privileged_container_shares_the_cgroup_namespace(server, pids):
+    sharing = {name for name, pid in pids.items() if os.path.samefile(f"/proc/{pid}/ns/cgroup", "/proc/self/ns/cgroup")}
+    assert sharing == ({"besteffort"} if text_of("/proc/self/cgroup").startswith("0::") else set(PODS))
+    assert "kubepods" in server.api.sh("besteffort", "cat /proc/self/cgroup")
+
+
+def test_qos_classes_have_their_cpu_shares(pids):
+    groups, classes = text_of(f"/proc/{pids['burstable']}/cgroup"), ("burstable", "besteffort")
+    if v1 := re.search(r"^\d+:(cpu|cpu,cpuacct):(.*)/burstable/", groups, re.M):
+        assert [int(text_of(f"/run/skiff/cgroup/{v1[1]}{v1[2]}/{name}/cpu.shares")) for name in classes] == [256, 2]
     else:
-        parent = (
-            "/run/skiff/cgroup/unified"
-            + re.search(r"^0::(.*)/burstable/", text_of(f"/proc/{pids['burstable']}/cgroup"), re.M)[1]
-        )
-        weights = [int(text_of(f"{parent}/{name}/cpu.weight")) for name in ("burstable", "besteffort")]
-        assert weights[0] > weights[1] == 1, f"{parent}: weights {weights}"
+        parent = re.search(r"^0::(.*)/burstable/", groups, re.M)[1]
+        weights = [int(text_of(f"/run/skiff/cgroup/unified{parent}/{name}/cpu.weight")) for name in classes]
+        assert weights[0] > weights[1] == 1
 
 
-def network_namespaces():
-    pins = harness.network_namespaces(testbed.state)
-    assert {pin.stat().st_ino for pin in pins} == {os.stat(f"/proc/{pid}/ns/net").st_ino for pid in pids.values()}, f"pins: {pins}"
-    assert "eth0" in subprocess.check_output(["ip", "-n", pins[0].name, "link"], text=True, stderr=subprocess.DEVNULL), "no eth0"
-    testbed.kubectl("delete", "pods", "--all")
-    wait_for("their removal", lambda: not harness.network_namespaces(testbed.state))
+@pytest.mark.isolated
+def test_network_namespaces_are_pinned_while_their_pods_exist(server, pids):
+    pins = network_namespaces(server.state)
+    assert {pin.stat().st_ino for pin in pins} == {os.stat(f"/proc/{pid}/ns/net").st_ino for pid in pids.values()}
+    assert "eth0" in sh(f"ip -n {pins[0].name} link")
+    server.api.delete("pod", *PODS)
+    wait_equal(lambda: network_namespaces(server.state), [])
 
 
-def tun_device():
+def test_tun_device_can_be_opened_unlike_others(server):
     script = "busybox mknod /dev/tun c 10 200; busybox mknod /dev/kmsg c 1 11; cat /dev/tun /dev/kmsg"
-    output = testbed.run(IMAGE, script, securityContext={"capabilities": {"add": ["NET_ADMIN"]}})
-    assert "'/dev/kmsg': Operation not permitted" in output and "'/dev/tun': Operation not permitted" not in output, output
-
-
-STEPS = [start, cgroup_paths, cpu_shares_of_qos_classes, network_namespaces, tun_device]
-raise SystemExit(harness.run_steps("runtime_layout", STEPS, testbed))
+    output = server.run_script(BUSYBOX, script, securityContext={"capabilities": {"add": ["NET_ADMIN"]}})
+    assert "'/dev/kmsg': Operation not permitted" in output and "'/dev/tun': Operation not permitted" not in output

@@ -1,36 +1,19 @@
 """seLinuxOptions under an enforcing policy. It loads its own policy, so run it in a VM: ./dev vm
 selinux."""
-import json
 import os
 import pathlib
 import re
-import subprocess
-import sys
 
-import harness
-from harness import Cluster, check, wait_for
+import pytest
 
-if not os.environ.get("SKIFF_E2E_VM"):
-    harness.skip("it would replace this machine's SELinux policy: ./dev vm selinux")
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = Cluster()
+import sandbox
+from common import IN_VM, run, sh
+from nodes import Server
+from pods import EMPTY_DIR, host_path, pod_with, start_pods
 
+pytestmark = pytest.mark.skipif(not IN_VM, reason="it would replace this machine's SELinux policy: ./dev vm selinux")
 CATEGORIES = [f"c{i}" for i in range(1024)]
-SIDS = [
-    "kernel",
-    "security",
-    "unlabeled",
-    "fs",
-    "file",
-    "file_labels",
-    "init",
-    "any_socket",
-    "port",
-    "netif",
-    "netmsg",
-    "node",
-]
+SIDS = "kernel security unlabeled fs file file_labels init any_socket port netif netmsg node".split()
 # Everything is allowed, but that containers read and write only files of containers, at a level that they have.
 POLICY = f"""
 (mls true) (handleunknown allow)
@@ -49,81 +32,54 @@ POLICY = f"""
 (allow any any (process (all))) (allow node_t any (file (all))) (allow any self (file (all))) (allow any box_file_t (file (all)))
 (mlsconstrain (file (all)) (or (dom h1 h2) (eq t1 node_t)))
 """
+CONTEXTS = """\
+process = "system_u:system_r:box_t:s0"
+file = "system_u:object_r:box_file_t:s0"
+ro_file = "system_u:object_r:box_file_t:s0"
+"""
 
 
-def start():
-    (cluster.data / "policy.cil").write_text(POLICY)
-    subprocess.run(["secilc", "-o", "policy", "policy.cil"], cwd=cluster.data, check=True)
-    subprocess.run(["mount", "-t", "selinuxfs", "selinuxfs", "/sys/fs/selinux"], check=True)
-    pathlib.Path("/sys/fs/selinux/load").write_bytes((cluster.data / "policy").read_bytes())
+@pytest.fixture(scope="module")
+def server():
+    server = Server()
+    sandbox.logs.append(lambda: sh("dmesg | grep avc || true"))
+    run("secilc", "-o", "policy", server.write("policy.cil", POLICY), cwd=server.files)
+    run("mount", "-t", "selinuxfs", "selinuxfs", "/sys/fs/selinux")
+    pathlib.Path("/sys/fs/selinux/load").write_bytes((server.files / "policy").read_bytes())
     pathlib.Path("/sys/fs/selinux/enforce").write_text("1")
-    os.makedirs("/etc/selinux/test/contexts")
+    os.makedirs("/etc/selinux/test/contexts", exist_ok=True)
     pathlib.Path("/etc/selinux/config").write_text("SELINUXTYPE=test\n")
-    pathlib.Path("/etc/selinux/test/contexts/lxc_contexts").write_text(
-        'process = "system_u:system_r:box_t:s0"\nfile = "system_u:object_r:box_file_t:s0"\nro_file = "system_u:object_r:box_file_t:s0"\n'
-    )
-    cluster.start(90)
-    harness.docker_archive(cluster.data / "image.tar", "local/box:1", ["sh"])
-    cluster.image("import", str(cluster.data / "image.tar"))
+    pathlib.Path("/etc/selinux/test/contexts/lxc_contexts").write_text(CONTEXTS)
+    return server.start_node()
 
 
-def create(name, options, volume):
-    container = {
-        "name": "c",
-        "image": "local/box:1",
-        "command": ["sleep", "1000"],
-        "volumeMounts": [{"name": "v", "mountPath": "/v"}],
-    }
-    spec = {
-        "securityContext": {"seLinuxOptions": options},
-        "containers": [container],
-        "volumes": [{"name": "v", **volume}],
-    }
-    cluster.kubectl(
-        "create",
-        "-f",
-        "-",
-        stdin=json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}),
-    )
+def labeled(name, volume=EMPTY_DIR, **options):
+    return pod_with(name, volume, securityContext={"seLinuxOptions": options})
 
 
-def output_of(name, script):
-    ready = cluster.kubectl("wait", "--for=condition=Ready", f"pod/{name}", "--timeout=60s", ok=False)
-    assert ready.returncode == 0, cluster.kubectl("events", f"--for=pod/{name}").stdout + subprocess.getoutput("dmesg | grep avc")
-    done = cluster.kubectl("exec", name, "--", "sh", "-c", script, ok=False)
+def output_of(api, name, script):
+    done = api.exec(name, "sh", "-c", script, ok=False)
     return (done.stdout + done.stderr).replace("\0", " ").strip()
 
 
-def a_pod_has_its_label_and_its_files():
-    create("one", {"level": "s0:c1,c2"}, {"emptyDir": {}})
-    labels = output_of("one", "cat /proc/1/attr/current /proc/self/attr/current")
-    assert labels.split() == ["system_u:system_r:box_t:s0:c1,c2"] * 2, labels
-    errors = output_of(
-        "one",
-        "cat /etc/hosts /etc/resolv.conf /var/run/secrets/*/*/token >/dev/null;"
-        "for f in /v/word /new /dev/shm/new /dev/termination-log; do echo mine >$f; done",
-    )
-    assert not errors, errors
+def test_pod_has_its_label_and_its_files(api):
+    start_pods(api, labeled("one", level="s0:c1,c2"))
+    labels = output_of(api, "one", "cat /proc/1/attr/current /proc/self/attr/current")
+    assert labels.split() == ["system_u:system_r:box_t:s0:c1,c2"] * 2
+    assert not output_of(api, "one", "cat /etc/hosts /etc/resolv.conf /var/run/secrets/*/*/token >/dev/null")
+    assert not output_of(api, "one", "for f in /v/word /new /dev/shm/new /dev/termination-log; do echo mine >$f; done")
 
 
-def other_levels_are_kept_out():
-    volume = {"hostPath": {"path": str(next(cluster.data.glob("kubelet/pods/*/volumes/kubernetes.io~empty-dir/v")))}}
-    create("same", {"level": "s0:c1,c2"}, volume)
-    create("other", {"type": "other_t"}, volume)
-    seen = output_of("other", "cat /proc/1/attr/current /v/word")
-    assert re.match(r"system_u:system_r:other_t:s0:c\d+,c\d+ .*Permission denied", seen), seen
-    assert output_of("same", "cat /v/word") == "mine", "the same level cannot read"
+def test_other_levels_are_kept_out(server, api):
+    uid = start_pods(api, labeled("one", level="s0:c1,c2"))["metadata"]["uid"]
+    api.sh("one", "echo mine > /v/word")
+    volume = host_path(server.data / f"kubelet/pods/{uid}/volumes/kubernetes.io~empty-dir/v")
+    start_pods(api, labeled("same", volume, level="s0:c1,c2"), labeled("other", volume, type="other_t"))
+    seen = output_of(api, "other", "cat /proc/1/attr/current /v/word")
+    assert re.match(r"system_u:system_r:other_t:s0:c\d+,c\d+ .*Permission denied", seen)
+    assert output_of(api, "same", "cat /v/word") == "mine"
 
 
-def a_wrong_label_is_explained():
-    create("wrong", {"level": "s9"}, {"emptyDir": {}})
-    wait_for("an event", lambda: "does not know the label" in cluster.kubectl("events", "--for=pod/wrong").stdout, 60)
-
-
-sys.exit(
-    harness.run_steps(
-        "selinux",
-        [start, a_pod_has_its_label_and_its_files, other_levels_are_kept_out, a_wrong_label_is_explained],
-        cluster,
-    )
-)
+def test_wrong_label_is_explained(api):
+    api.create(labeled("wrong", level="s9"))
+    api.wait_event("wrong", text="does not know the label")

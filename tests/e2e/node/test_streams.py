@@ -5,399 +5,212 @@ import contextlib
 import hashlib
 import json
 import os
-import pty
 import re
 import select
 import signal
-import socket
-import struct
 import subprocess
-import sys
 import termios
-import fcntl
-import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
-import harness
-from harness import Cluster, check, http_get, wait_for
+import pytest
+import websocket
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = Cluster(flags=["--bind-address", "127.0.0.1"])
+import tools
+from api import CONNECTION_ERRORS
+from common import SANITIZER, TIMEOUT, http_get, text_of, wait_equal, wait_for
+from manifests import busybox_pod, service
+from node_state import memory_of, process_with
+from nodes import Server
+from pods import KUBELET, start_pods, wait_logged
+from slowdown import scaled
 
 # Answers every line on its stdin, and serves /www.
-LISTENER = "httpd -p 8000 -h /www; while read line; do echo got $line; done; echo over; sleep 1000"
-SPDY = {"KUBECTL_REMOTE_COMMAND_WEBSOCKETS": "false", "KUBECTL_PORT_FORWARD_WEBSOCKETS": "false"}
+LISTENER = "httpd -p 8000 -h /www; echo got ready; while read line; do echo got $line; done; echo over; sleep 1000"
+HELLO = "busybox says hello\n"
+BOX = "/api/v1/namespaces/default/pods/box"
 
 
-def pod(name, **container):
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"name": name, "labels": {"app": name}},
-        "spec": {
-            "terminationGracePeriodSeconds": 0,
-            "containers": [
-                {
-                    "name": "box",
-                    "image": "local/busybox:1",
-                    "command": ["sh", "-c", LISTENER],
-                    "ports": [{"containerPort": 8000}],
-                    **container,
-                }
-            ],
-        },
-    }
+@pytest.fixture(scope="module")
+def server():
+    """Afterwards, no stream may keep a shim running."""
+    server = Server("--bind-address", "127.0.0.1", name="node").start_node()
+    for name in "box", "typed":
+        container = {"stdin": True, "tty": name == "typed", "ports": [{"containerPort": 8000}]}
+        start_pods(server.api, busybox_pod(name, LISTENER, container, {"labels": {"app": name}}))
+        wait_logged(server.api, name, "got ready")
+    yield server
+    server.api.delete("pod", *server.api.names("pod"))
+    wait_equal(server.shims, [])
 
 
-def each_protocol(test):
-    """Runs the test over WebSocket and over SPDY, which kubectl selects by environment variables."""
-
-    def both():
-        for protocol in ({}, SPDY):
-            os.environ.update(protocol)
-            try:
-                test()
-            finally:
-                for name in protocol:
-                    del os.environ[name]
-
-    both.__name__ = test.__name__
-    return both
+@pytest.fixture(params=["websocket", "spdy"])
+def protocol(request, monkeypatch):
+    if request.param == "spdy":
+        monkeypatch.setenv("KUBECTL_REMOTE_COMMAND_WEBSOCKETS", "false")
+        monkeypatch.setenv("KUBECTL_PORT_FORWARD_WEBSOCKETS", "false")
 
 
-def command(*args):
-    return [str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(cluster.kubeconfig)] + list(args)
+@pytest.fixture(scope="module")
+def proxy(server):
+    """The port of kubectl proxy: the API without TLS."""
+    process = spawn(server, "proxy", "--port=0", "--reject-paths=^$")
+    yield int(re.search(r":(\d+)", process.stdout.readline())[1])
 
 
-def exec_in(*args, **kwargs):
-    return cluster.kubectl("exec", "box", *args, **kwargs)
+def spawn(server, *args, streams=subprocess.PIPE):
+    command = [tools.kubectl(), "--kubeconfig", server.kubeconfig, *args]
+    return subprocess.Popen(command, stdin=streams, stdout=streams, stderr=streams, text=True)
 
 
-def start():
-    cluster.start()
-    archive = cluster.data / "busybox.tar"
-    harness.docker_archive(archive, "local/busybox:1", ["sh"])
-    cluster.image("import", str(archive))
-    documents = [pod("box", stdin=True), pod("typed", stdin=True, tty=True)]
-    cluster.kubectl("apply", "-f", "-", stdin="\n---\n".join(map(json.dumps, documents)))
-    cluster.kubectl("wait", "--for=condition=Ready", "pod/box", "pod/typed", "--timeout=60s")
+class Terminal:
+    """Runs kubectl in a terminal of 100 x 30."""
+
+    def __init__(self, server, *args):
+        self.fd, theirs = os.openpty()
+        termios.tcsetwinsize(self.fd, (30, 100))
+        self.process, self.seen = spawn(server, *args, streams=theirs), ""
+        os.close(theirs)
+
+    def type(self, text, until):
+        os.write(self.fd, text.encode())
+        while until not in self.seen:
+            assert select.select([self.fd], [], [], scaled(TIMEOUT))[0], self.seen
+            self.seen += os.read(self.fd, 4096).decode(errors="replace")
+        self.seen = self.seen.partition(until)[2]
 
 
-@each_protocol
-def a_command_runs():
-    done = exec_in("--", "sh", "-c", "echo out; echo err >&2; exit 3", ok=False)
-    assert (done.stdout, done.returncode) == ("out\n", 3), f"{done}"
-    assert done.stderr.startswith("err\n") and "exit code 3" in done.stderr, done.stderr
-    took = []
-    for _ in range(5):
-        began = time.monotonic()
-        assert exec_in("--", "true").stderr == "", "a quiet command"
-        took.append(time.monotonic() - began)
-    print(f"     kubectl exec -- true: {min(took) * 1000:.0f} ms")
-    assert exec_in("--", "sh", "-c", "kill -9 $$", ok=False).returncode == 137, "a killed command"
+def test_exec_returns_the_output_and_the_exit_code(server, protocol):
+    done = server.kubectl("exec", "box", "--", "sh", "-c", "echo out; echo err >&2; exit 3", ok=False)
+    assert (done.stdout, done.returncode) == ("out\n", 3)
+    assert done.stderr.startswith("err\n") and "exit code 3" in done.stderr
+    assert server.kubectl("exec", "box", "--", "true").stderr == ""
+    assert server.kubectl("exec", "box", "--", "sh", "-c", "kill -9 $$", ok=False).returncode == 137
 
 
-@each_protocol
-def mistakes_are_explained():
-    wrong = cluster.kubectl("exec", "box", "-c", "other", "--", "true", ok=False)
-    assert wrong.returncode == 1 and "container other is not valid for pod box" in wrong.stderr, wrong.stderr
-    missing = exec_in("--", "no-such-program", ok=False)
-    assert missing.returncode != 0 and "no-such-program" in missing.stderr, missing.stderr
-    assert 'pods "none" not found' in cluster.kubectl("exec", "none", "--", "true", ok=False).stderr, "no such pod"
+def test_mistakes_are_explained(server, protocol):
+    wrong = server.kubectl("exec", "box", "-c", "other", "--", "true", ok=False)
+    assert wrong.returncode == 1 and "container other is not valid for pod box" in wrong.stderr
+    missing = server.kubectl("exec", "box", "--", "no-such-program", ok=False)
+    assert missing.returncode != 0 and "no-such-program" in missing.stderr
+    assert 'pods "none" not found' in server.kubectl("exec", "none", "--", "true", ok=False).stderr
 
 
-@each_protocol
-def stdin_ends():
+def test_stdin_ends(server, protocol):
     text = "".join(f"{i}\n" for i in range(200_000))
-    done = exec_in("-i", "--", "wc", "-c", stdin=text)
-    assert int(done.stdout) == len(text), done.stdout
-    assert exec_in("-i", "--", "cat", stdin=text).stdout == text, "cat"
+    assert int(server.kubectl("exec", "-i", "box", "--", "wc", "-c", input=text).stdout) == len(text)
+    assert server.kubectl("exec", "-i", "box", "--", "cat", input=text).stdout == text
 
 
-@each_protocol
-def output_waits_for_its_reader():
+@pytest.mark.full
+def test_output_waits_for_its_reader(server, protocol):
     """A client that does not read blocks the process, and the server does not buffer its output."""
-    script = f"while true; do echo 0123456789abcdef; done # {os.getpid()}"
-    reader = subprocess.Popen(command("exec", "box", "--", "sh", "-c", script), stdout=subprocess.PIPE)
+    command = "sh", "-c", "while true; do echo 0123456789abcdef; done"
+    reader = spawn(server, "exec", "box", "--", *command)
     reader.stdout.read(100_000)
-    writer = int(subprocess.check_output(["pgrep", "-f", f"^sh -c while.* # {os.getpid()}$"]))
+    writer = wait_for("the writer", lambda: process_with(*command))
 
     def is_blocked():
-        counters = harness.text_of(f"/proc/{writer}/io")
+        counters = text_of(f"/proc/{writer}/io")
         time.sleep(1)
-        return harness.text_of(f"/proc/{writer}/io") == counters
+        return text_of(f"/proc/{writer}/io") == counters
 
-    # How long the socket buffers take to fill depends on the machine's load.
-    wait_for("the writer to block", is_blocked, 60)
-    before = resident()
+    wait_for("full socket buffers", is_blocked)
+    before = memory_of(server.process.pid, "RssAnon")  # pages of the executable come and go by megabytes
     time.sleep(1.5)
-    grown = resident() - before
+    assert SANITIZER or memory_of(server.process.pid, "RssAnon") - before < 2000 << 10
     reader.kill()
-    reader.wait()
-    with contextlib.suppress(ProcessLookupError):  # it must not spin during the other steps
+    with contextlib.suppress(ProcessLookupError):  # it must not spin during the other tests
         os.kill(writer, signal.SIGKILL)
-    harness.check_memory(grown < 2_000, f"the server grew by {grown} KiB while nobody read")
 
 
-def resident():
-    """Anonymous memory in KiB. Pages of the executable come and go by megabytes, whatever is buffered."""
-    return int(re.search(r"RssAnon:\s+(\d+)", open(f"/proc/{cluster.process.pid}/status").read())[1])
+def test_terminal_passes_its_size_and_control_c(server, protocol):
+    terminal = Terminal(server, "exec", "-it", "box", "--", "sh")
+    terminal.type("", until="#")
+    terminal.type("stty size; echo $((40+2))\n", until="30 100")
+    terminal.type("", until="42")
+    termios.tcsetwinsize(terminal.fd, (50, 120))
+    terminal.process.send_signal(signal.SIGWINCH)
+    terminal.type("until [ \"$(stty size)\" != '30 100' ]; do sleep 0.05; done; stty size\n", until="50 120")
+    terminal.type("sh -c 'echo $((40+3))rd; exec sleep 1000'\n", until="43rd")
+    terminal.type("\x03", until="#")
+    terminal.type("exit 7\n", until="exit code 7")
+    assert terminal.process.wait(TIMEOUT) == 7
 
 
-def in_terminal(args, talk):
-    """Runs kubectl in a terminal of 100 x 30; talk(read_until, type_in, terminal) acts as the user."""
-    child, terminal = pty.fork()
-    if child == 0:
-        os.execv(args[0], args)
-    fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", 30, 100, 0, 0))
-    os.kill(child, signal.SIGWINCH)
-    seen = ""
-
-    def read_until(wanted):
-        nonlocal seen
-        end = time.monotonic() + 20
-        while wanted not in seen:
-            left = end - time.monotonic()
-            assert left > 0 and select.select([terminal], [], [], left)[0], f"{wanted!r} does not appear: {seen!r}"
-            try:
-                seen += os.read(terminal, 4096).decode(errors="replace")
-            except OSError:
-                assert False, f"{wanted!r} does not appear before the end: {seen!r}"
-        before, seen = seen.split(wanted, 1)
-        return before
-
-    def type_in(text):
-        os.write(terminal, text.encode())
-
-    try:
-        talk(read_until, type_in, terminal)
-        return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
-    finally:
-        os.close(terminal)
+def test_files_are_copied(server, protocol, tmp_path):
+    data = os.urandom(3_000_000)
+    (tmp_path / "here").write_bytes(data)
+    server.kubectl("cp", tmp_path / "here", "box:/tmp/there")
+    server.kubectl("cp", "box:/tmp/there", tmp_path / "back")
+    inside = server.api.sh("box", "md5sum /tmp/there").split()[0]
+    assert hashlib.md5(data).hexdigest() == inside == hashlib.md5((tmp_path / "back").read_bytes()).hexdigest()
 
 
-@each_protocol
-def a_terminal():
-    def talk(read_until, type_in, terminal):
-        read_until("#")
-        type_in("stty size; echo $((40+2))\n")
-        read_until("30 100")
-        read_until("42")
-        fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", 50, 120, 0, 0))
-        type_in("until [ \"$(stty size)\" != '30 100' ]; do sleep 0.05; done; stty size\n")
-        read_until("50 120")
-        type_in("sh -c 'echo $((40+3))rd; exec sleep 100'\n")
-        read_until("43rd")
-        type_in("\x03")  # Control-C reaches the program
-        read_until("#")
-        type_in("exit 7\n")
-        read_until("exit code 7")
-
-    assert in_terminal(command("exec", "-it", "box", "--", "sh"), talk) == 7, "the shell's exit code"
+def test_ports_are_forwarded(server, protocol):
+    forward = spawn(server, "port-forward", "--address=127.0.0.1", "pod/box", ":8000", ":9")
+    served, closed = (int(re.search(r"127.0.0.1:(\d+)", forward.stdout.readline())[1]) for _ in range(2))
+    with ThreadPoolExecutor(30) as pool:
+        assert set(pool.map(lambda _: http_get("127.0.0.1", served, timeout=TIMEOUT), range(30))) == {(200, HELLO)}
+    with pytest.raises(CONNECTION_ERRORS):
+        http_get("127.0.0.1", closed)
+    forward.terminate()
+    assert "Connection refused" in forward.communicate()[1]
 
 
-@each_protocol
-def files_are_copied():
-    here = cluster.data / "here"
-    here.write_bytes(os.urandom(3_000_000))
-    cluster.kubectl("cp", str(here), "box:/tmp/there")
-    wanted = hashlib.md5(here.read_bytes()).hexdigest()
-    assert exec_in("--", "md5sum", "/tmp/there").stdout.startswith(wanted), "the copy in the pod"
-    back = cluster.data / "back"
-    cluster.kubectl("cp", "box:/tmp/there", str(back))
-    assert hashlib.md5(back.read_bytes()).hexdigest() == wanted, "the copy that came back"
-    back.unlink()
+def test_attach_ends_with_its_input(server, protocol):
+    attach = spawn(server, "attach", "-i", "box")
+    print("hello", file=attach.stdin, flush=True)
+    assert attach.stdout.readline() == "got hello\n"
+    attach.stdin.close()
+    assert attach.wait(TIMEOUT) == 0
 
 
-@each_protocol
-def a_port_is_forwarded():
-    forward = subprocess.Popen(
-        command("port-forward", "pod/box", ":8000", ":9"), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
-    )
-    try:
-        ports = []
-        while len(ports) < 2:  # a line for each address of localhost
-            line = forward.stdout.readline()
-            assert line, "kubectl ended: " + forward.stderr.read() if not line else ""
-            ports += [int(p) for p in re.findall(r"127.0.0.1:(\d+)", line)]
-        assert http_get("127.0.0.1", ports[0])[1] == "busybox says hello\n", "the page"
-        statuses = []
-
-        def request():
-            statuses.append(http_get("127.0.0.1", ports[0], timeout=20)[0])
-
-        traffic = [threading.Thread(target=request) for _ in range(30)]
-        for thread in traffic:
-            thread.start()
-        for thread in traffic:
-            thread.join()
-        assert statuses == [200] * 30
-        try:
-            http_get("127.0.0.1", ports[1])
-            assert False, "nobody listens on port 9"
-        except (OSError, harness.http.client.HTTPException):
-            pass
-    finally:
-        forward.terminate()
-        errors = forward.communicate()[1]
-    assert "Connection refused" in errors, f"the error is not reported: {errors!r}"
+def test_attach_with_a_terminal_is_answered(server, protocol):
+    terminal = Terminal(server, "attach", "-it", "typed")
+    terminal.type("there\n", until="got there")
+    terminal.process.kill()  # kubectl has no detach key sequence
 
 
-@each_protocol
-def attached():
-    talk = subprocess.Popen(
-        command("attach", "-i", "box"),
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.DEVNULL,
-        text=True,
-    )
-    talk.stdin.write("hello\n")
-    talk.stdin.flush()
-    assert talk.stdout.readline() == "got hello\n", "the container's answer"
-    talk.stdin.close()
-    assert talk.wait(20) == 0, "kubectl stays attached when its input has ended"
-
-    def type_a_line(read_until, type_in, _):
-        time.sleep(0.5)
-        type_in("there\n")
-        read_until("got there")
-        raise Detached  # kubectl has no detach key sequence
-
-    try:
-        in_terminal(command("attach", "-it", "typed"), type_a_line)
-    except Detached:
-        pass
-
-
-def only_a_client_with_input_closes_stdin_once():
+def test_only_a_client_with_input_closes_stdin_once(server):
     script = "while sleep 0.1; do echo tick; done & read line; echo got $line; cat"
-    cluster.apply(harness.busybox_pod("once", script, {"stdin": True, "stdinOnce": True}, restartPolicy="Never"))
-    cluster.kubectl("wait", "--for=condition=Ready", "pod/once", "--timeout=60s")
-    with subprocess.Popen(command("attach", "-q", "once"), stdout=subprocess.PIPE) as observer:
+    start_pods(server.api, busybox_pod("once", script, {"stdin": True, "stdinOnce": True}, restartPolicy="Never"))
+    with spawn(server, "attach", "-q", "once") as observer:
         observer.stdout.readline()
         observer.kill()
-    cluster.kubectl("attach", "-qi", "once", stdin="input\n")
-    wait_for("the input", lambda: "got input" in cluster.kubectl("logs", "once").stdout)
-    cluster.kubectl("delete", "pod", "once")
+    server.kubectl("attach", "-qi", "once", input="input\n")
+    wait_logged(server.api, "once", "got input")
 
 
-class Detached(Exception):
-    pass
-
-
-def logs_follow():
-    follower = subprocess.Popen(command("logs", "-f", "--tail=1", "box"), stdout=subprocess.PIPE, text=True)
+def test_logs_are_followed(server):
+    follower = spawn(server, "logs", "-f", "--tail=1", "box")
     follower.stdout.readline()
-    talk = subprocess.Popen(
-        command("attach", "-i", "box"),
-        stdin=subprocess.PIPE,
-        stdout=subprocess.DEVNULL,
-        stderr=subprocess.DEVNULL,
-        text=True,
-    )
-    talk.stdin.write("news\n")
-    talk.stdin.flush()
-    assert follower.stdout.readline() == "got news\n", "a new line"
-    for process in (talk, follower):
-        process.kill()
-        process.wait()
+    server.api.sh("box", "echo got news > /proc/1/fd/1")
+    assert follower.stdout.readline() == "got news\n"
+    follower.kill()
 
 
-class Proxy:
-    """kubectl proxy: the API without TLS."""
+def test_bare_websockets_are_served(proxy):
+    def receive(path, protocol, channel=b""):
+        stream = websocket.create_connection(f"ws://127.0.0.1:{proxy}{BOX}/{path}", TIMEOUT, subprotocols=[protocol])
+        while (message := stream.recv_data())[0] != websocket.ABNF.OPCODE_CLOSE:
+            if message[1].startswith(channel):
+                yield message[1].removeprefix(channel)
 
-    def __enter__(self):
-        self.process = subprocess.Popen(
-            command("proxy", "--port=0", "--reject-paths=^$"), stdout=subprocess.PIPE, text=True
-        )
-        self.port = int(re.search(r":(\d+)", self.process.stdout.readline())[1])
-        return self
-
-    def __exit__(self, *_):
-        self.process.terminate()
-        self.process.wait()
-
-    def websocket(self, path, protocol):
-        """Reads the server's messages until its close frame."""
-        sock = socket.create_connection(("127.0.0.1", self.port), 20)
-        key = base64.b64encode(os.urandom(16)).decode()
-        sock.sendall(
-            (
-                f"GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
-                f"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {key}\r\n"
-                f"Sec-WebSocket-Protocol: {protocol}\r\n\r\n"
-            ).encode()
-        )
-        file = sock.makefile("rb")
-        head = b"".join(iter(file.readline, b"\r\n")).decode()
-        assert " 101 " in head and f"sec-websocket-protocol: {protocol}" in head.lower(), head
-        messages = []
-        while True:
-            first, size = file.read(2)
-            if first & 15 == 8:
-                return messages
-            if size > 125:
-                size = int.from_bytes(file.read(2 if size == 126 else 8), "big")
-            messages.append(file.read(size))
+    echo = "exec?stdout=1&stderr=1&command=echo&command=hi"
+    assert b"".join(receive(echo, "channel.k8s.io", b"\1")) == b"hi\n"
+    assert b"".join(map(base64.b64decode, receive(echo, "base64.channel.k8s.io", b"1"))) == b"hi\n"
+    assert json.loads(b"".join(receive(echo, "v4.channel.k8s.io", b"\3")))["status"] == "Success"
+    assert b"".join(receive("log?tailLines=1", "binary.k8s.io")).startswith(b"got ")
 
 
-def bare_websockets():
-    exec_path = "/api/v1/namespaces/default/pods/box/exec?stdout=1&stderr=1&command=echo&command=hi"
-    with Proxy() as proxy:
-        out = b"".join(m[1:] for m in proxy.websocket(exec_path, "channel.k8s.io") if m[:1] == b"\1")
-        assert out == b"hi\n"
-        text = b"".join(
-            base64.b64decode(m[1:]) for m in proxy.websocket(exec_path, "base64.channel.k8s.io") if m[:1] == b"1"
-        )
-        assert text == b"hi\n"
-        status = [m[1:] for m in proxy.websocket(exec_path, "v4.channel.k8s.io") if m[:1] == b"\3"]
-        assert json.loads(status[-1])["status"] == "Success", f"{status}"
-        log = proxy.websocket("/api/v1/namespaces/default/pods/box/log?tailLines=1", "binary.k8s.io")
-        assert b"".join(log).startswith(b"got "), f"{log}"
-
-
-def proxied():
-    cluster.kubectl("expose", "pod", "box", "--port=80", "--target-port=8000")
-    pods = "/api/v1/namespaces/default/pods/"
-    hello = "busybox says hello\n"
-    for name in ("box", "box:8000", "http:box:8000"):
-        assert cluster.kubectl("get", f"--raw={pods}{name}/proxy/index.html").stdout == hello, name
-    for name in ("box", "box:80", "http:box:80"):
-        path = f"/api/v1/namespaces/default/services/{name}/proxy/"
-        wait_for(path, lambda: cluster.kubectl("get", f"--raw={path}", ok=False).stdout == hello)
-    node = cluster.json("get", "nodes")["items"][0]["metadata"]["name"]
-    assert cluster.kubectl("get", f"--raw=/api/v1/nodes/{node}/proxy/healthz").stdout == "ok", "the node"
-    with Proxy() as proxy:
-        assert http_get("127.0.0.1", proxy.port, f"{pods}box/proxy")[0] == 301, "the way to the root"
-        assert http_get("127.0.0.1", proxy.port, f"{pods}box/proxy/none")[0] == 404, "the program's own answers"
-
-
-def nothing_is_left():
-    cluster.kubectl("delete", "pod", "box", "typed", "--timeout=30s")
-    wait_for("no shim", lambda: not cluster.shims())
-
-
-sys.exit(
-    harness.run_steps(
-        "streams",
-        [
-            start,
-            a_command_runs,
-            mistakes_are_explained,
-            stdin_ends,
-            output_waits_for_its_reader,
-            a_terminal,
-            files_are_copied,
-            a_port_is_forwarded,
-            attached,
-            only_a_client_with_input_closes_stdin_once,
-            logs_follow,
-            bare_websockets,
-            proxied,
-            nothing_is_left,
-        ],
-        cluster,
-    )
-)
+def test_pods_services_and_nodes_are_proxied(server, proxy):
+    api = server.api
+    api.create(service("box", "box", [{"port": 80, "targetPort": 8000}]))
+    for name in "box", "box:8000", "http:box:8000":
+        assert api.text(api.path("pod", name, subresource="proxy/index.html")) == HELLO
+    for name in "box", "box:80", "http:box:80":
+        wait_equal(lambda: api.request("GET", api.path("service", name, subresource="proxy/")).text, HELLO)
+    assert api.text(f"{KUBELET}/healthz") == "ok"
+    assert http_get("127.0.0.1", proxy, f"{BOX}/proxy", TIMEOUT)[0] == 301
+    assert http_get("127.0.0.1", proxy, f"{BOX}/proxy/none", TIMEOUT)[0] == 404
