@@ -1,9 +1,10 @@
-"""Auto-deploying manifests and k3s' HelmCharts, with a real kubectl."""
-import json
-import sys
+"""Auto-deploying manifests and k3s' HelmCharts."""
+import pytest
 
-import harness
-from harness import Cluster, check, wait_for
+from api import ALL
+from common import wait_for
+from manifests import manifest
+from nodes import Server
 
 CHART = """
 apiVersion: helm.cattle.io/v1
@@ -35,138 +36,122 @@ def config_map(name, value):
     return f"---\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\ndata: {{a: '{value}'}}\n"
 
 
-class Test:
-    def __init__(self):
-        self.cluster = Cluster()
-        self.files = self.cluster.data / "manifests"
+@pytest.fixture(scope="module")
+def server():
+    server = Server()
+    (server.data / "manifests").mkdir()
+    (server.data / "manifests/app.yaml").write_text(config_map("one", "1") + config_map("two", "2"))
+    return server.start_node()
 
-    def value(self, name):
-        return self.cluster.kubectl("get", "configmap", name, "-o", "jsonpath={.data.a}", ok=False).stdout
 
-    def files_are_applied_and_changed(self):
-        self.files.mkdir()
-        (self.files / "app.yaml").write_text(config_map("one", "1") + config_map("two", "2"))
-        self.cluster.start()
-        wait_for("both", lambda: self.value("one") == "1" and self.value("two") == "2")
-        (self.files / "app.yaml").write_text(config_map("one", "new"))
-        wait_for("the change", lambda: "not deleted: ConfigMap default/two" in self.addons())
-        assert self.value("one") == "new" and self.value("two") == "2", "an object was pruned unasked"
+@pytest.fixture
+def api(server):
+    return server.api
 
-    def addons(self):
-        return self.cluster.kubectl("get", "addons", "-A").stdout
 
-    def a_file_that_is_being_replaced_deletes_nothing(self):
-        file = self.files / "store.yaml"
-        text = config_map("first", "1") + CLAIM
-        file.write_text(text)
-        wait_for("the claim", lambda: "data" in self.cluster.kubectl("get", "pvc").stdout)
-        uid = self.cluster.json("get", "pvc", "data")["metadata"]["uid"]
-        file.unlink()
-        wait_for("the missing file", lambda: "the file is missing" in self.addons())
-        file.write_text("")
-        wait_for("the empty file", lambda: "defines no objects" in self.addons())
-        with open(file, "w") as writer:
-            print(config_map("first", "partial"), file=writer, flush=True)
-            (self.files / "unrelated.txt").touch()
-            wait_for("the open file", lambda: "open for writing" in self.addons())
-            assert self.value("first") == "1", "a file was applied while it was being written"
-            writer.seek(0)
-            writer.truncate()
-            writer.write(text)
-        wait_for("the whole file", lambda: "False" not in self.addons())
-        assert self.cluster.json("get", "pvc", "data")["metadata"]["uid"] == uid, "the claim was deleted"
+@pytest.fixture
+def files(server):
+    return server.data / "manifests"
 
-    def an_object_that_was_terminating_is_applied_again(self):
-        self.cluster.kubectl("patch", "configmap", "first", "-p", '{"metadata": {"finalizers": ["test.example/hold"]}}')
-        self.cluster.kubectl("delete", "configmap", "first", "--wait=false")
-        (self.files / "store.yaml").write_text(config_map("first", "2") + CLAIM)
-        wait_for("the report", lambda: "is being deleted" in self.addons())
-        self.cluster.kubectl("patch", "configmap", "first", "-p", '{"metadata": {"finalizers": null}}')
-        wait_for("the object", lambda: self.value("first") == "2")
 
-    def errors_are_reported(self):
-        (self.files / "bad.yaml").write_text(
-            "apiVersion: v1\nkind: Service\nmetadata: {name: bad}\nspec: {ports: [{port: 99999}]}\n"
-        )
+def value(api, name):
+    return api.get("configmap", name)["data"]["a"]
 
-        def status_reports_error():
-            output = self.cluster.skiff_command("status", "--data-dir", str(self.cluster.data)).stdout
-            return "bad " in output and "99999" in output and output
 
-        output = wait_for("the error in the status", status_reports_error)
-        assert "app " in output, "both files are listed: " + output
-        wait_for(
-            "an event",
-            lambda: "ApplyManifestFailed" in self.cluster.kubectl("get", "events", "-n", "kube-system").stdout,
-        )
+def wait_for_value(api, name, wanted):
+    api.wait("configmap", name, lambda one: one["data"]["a"] == wanted)
 
-    def files_removed_while_the_server_is_down_are_noticed(self):
-        self.cluster.stop()
-        (self.files / "app.yaml").unlink()
-        self.cluster.start()
-        wait_for("the report", lambda: "the file is missing" in self.addons())
-        assert self.value("one") == "new", "the objects of a missing file were deleted"
 
-    def a_helm_chart_gets_its_job(self):
-        archive = self.cluster.data / "helm.tar"
-        harness.docker_archive(archive, "example/helm:1", None, ["/bin/sh", "-c", PRINT_INPUTS])
-        self.cluster.image("import", str(archive))
-        self.cluster.kubectl("-n", "kube-system", "create", "job", "helm-install-web", "--image=example/helm:1")
-        (self.files / "chart.yaml").write_text(CHART)
-        wait_for(
-            "a conflict", lambda: "JobConflict" in self.cluster.kubectl("get", "events", "-n", "kube-system").stdout
-        )
-        self.cluster.kubectl("-n", "kube-system", "delete", "job", "helm-install-web")
-        self.cluster.kubectl("-n", "kube-system", "label", "helmchart", "web", "retry=now")
-        wait_for(
-            "the chart",
-            lambda: self.cluster.kubectl("get", "helmchart", "-n", "kube-system", "web", ok=False).returncode == 0,
-        )
+def wait_for_report(api, name, text):
+    """Waits for a text in the row that `kubectl get addons` shows."""
+    path, table = api.path("addon", name, "kube-system"), {"Accept": "application/json;as=Table;g=meta.k8s.io;v=v1"}
+    wait_for(text, lambda: text in str(api.expect(200, "GET", path, headers=table)["rows"][0]["cells"]))
 
-        def job_log():
-            return self.cluster.kubectl("logs", "-n", "kube-system", "job/helm-install-web", ok=False).stdout
 
-        output = wait_for("the Job's log", lambda: "tag: one" in (log := job_log()) and log)
-        assert "chart web/web in shop" in output
+def test_files_are_applied_and_changed_without_pruning(api, files):
+    wait_for_value(api, "one", "1")
+    wait_for_value(api, "two", "2")
+    (files / "app.yaml").write_text(config_map("one", "new"))
+    wait_for_report(api, "app", "not deleted: ConfigMap default/two")
+    assert (value(api, "one"), value(api, "two")) == ("new", "2")
 
-    def values_that_change_run_helm_again(self):
-        config = (
-            CHART.split("spec:")[0].replace("HelmChart", "HelmChartConfig") + "spec: {valuesContent: 'extra: yes'}\n"
-        )
-        self.cluster.kubectl("apply", "-f", "-", stdin=config)
 
-        def job_log():
-            return self.cluster.kubectl("logs", "-n", "kube-system", "job/helm-install-web", ok=False).stdout
+def test_a_file_that_is_being_replaced_deletes_nothing(api, files):
+    file, text = files / "store.yaml", config_map("first", "1") + CLAIM
+    file.write_text(text)
+    uid = api.wait("pvc", "data")["metadata"]["uid"]
+    file.unlink()
+    wait_for_report(api, "store", "the file is missing")
+    file.write_text("")
+    wait_for_report(api, "store", "defines no objects")
+    with open(file, "w") as writer:
+        print(config_map("first", "partial"), file=writer, flush=True)
+        (files / "unrelated.txt").touch()
+        wait_for_report(api, "store", "open for writing")
+        assert value(api, "first") == "1"
+        writer.seek(0)
+        writer.truncate()
+        writer.write(text)
+    wait_for_report(api, "store", "True")
+    assert api.get("pvc", "data")["metadata"]["uid"] == uid
 
-        wait_for("new values", lambda: "extra: yes" in job_log())
 
-    def a_chart_without_a_release_is_deleted_at_once(self):
-        (self.files / "chart.yaml").unlink()
-        wait_for("the report", lambda: "not deleted: HelmChart kube-system/web" in self.addons())
-        self.cluster.kubectl("-n", "kube-system", "delete", "helmchart", "web")
-        wait_for("no chart", lambda: "web" not in self.cluster.kubectl("get", "helmchart,job", "-A").stdout)
+def test_an_object_that_was_terminating_is_applied_again(api, files):
+    (files / "held.yaml").write_text(config_map("held", "1"))
+    uid = api.wait("configmap", "held")["metadata"]["uid"]
+    api.patch("configmap", "held", {"metadata": {"finalizers": ["test.example/hold"]}})
+    api.delete("configmap", "held", wait=False)
+    (files / "held.yaml").write_text(config_map("held", "2"))
+    wait_for_report(api, "held", "is being deleted")
+    api.patch("configmap", "held", {"metadata": {"finalizers": None}})
+    api.wait("configmap", "held", lambda one: one["metadata"]["uid"] != uid and one["data"]["a"] == "2")
 
-    def every_built_in_field_is_described(self):
-        """Here, because the Addon CRD exists only once there is a manifest."""
 
-        def get(path):
-            return json.loads(self.cluster.kubectl("get", "--raw", path).stdout)
+def test_errors_are_reported(server, api, files):
+    (files / "bad.yaml").write_text(
+        "apiVersion: v1\nkind: Service\nmetadata: {name: bad}\nspec: {ports: [{port: 99999}]}\n"
+    )
+    api.wait_event("bad", "ApplyManifestFailed", namespace="kube-system")
+    output = wait_for("the error in the status", lambda: "99999" in (text := server.skiff("status").stdout) and text)
+    assert "bad " in output and "app " in output
 
-        expected = {
-            "api/v1",
-            "apis/gateway.networking.k8s.io/v1",
-            "apis/gateway.networking.k8s.io/v1beta1",
-            "apis/helm.cattle.io/v1",
-            "apis/k3s.cattle.io/v1",
-        }
-        wait_for("the built-in CRDs in /openapi/v3", lambda: expected <= get("/openapi/v3")["paths"].keys())
-        missing = set()
-        for entry in get("/openapi/v3")["paths"].values():
-            for name, schema in get(entry["serverRelativeURL"]).get("components", {}).get("schemas", {}).items():
-                if "x-kubernetes-group-version-kind" in schema and not schema.get("description"):
-                    missing.add(name)
-                missing.update(undescribed_fields(schema, name))
-        assert not missing, f"{len(missing)} kinds and fields have no description: {sorted(missing)[:20]}"
+
+def test_a_file_removed_while_the_server_is_down_is_noticed(server, api, files):
+    (files / "removed.yaml").write_text(config_map("kept", "1"))
+    wait_for_report(api, "removed", "True")
+    server.stop()
+    (files / "removed.yaml").unlink()
+    server.start()
+    wait_for_report(api, "removed", "the file is missing")
+    assert value(api, "kept") == "1"
+
+
+def wait_for_job_log(api, text):
+    def log():
+        pods = api.names("pod", labelSelector="job-name=helm-install-web")
+        return "".join(api.request("GET", api.path("pod", pod, subresource="log")).text for pod in pods)
+
+    return wait_for(text, lambda: text in (output := log()) and output)
+
+
+def test_a_helm_chart_is_installed_reconfigured_and_deleted(server, files):
+    api = server.api.in_namespace("kube-system")
+    image = server.load(name="example/helm:1", command=None, entrypoint=["/bin/sh", "-c", PRINT_INPUTS])
+    pod = {"restartPolicy": "Never", "containers": [{"name": "main", "image": image}]}
+    api.create(manifest("Job", "helm-install-web", "batch/v1", spec={"template": {"spec": pod}}))
+    (files / "chart.yaml").write_text(CHART)
+    api.wait_event("web", "JobConflict")
+    api.delete("job", "helm-install-web")
+    api.patch("helmchart", "web", {"metadata": {"labels": {"retry": "now"}}})
+    assert "chart web/web in shop" in wait_for_job_log(api, "tag: one")
+
+    api.create(manifest("HelmChartConfig", "web", "helm.cattle.io/v1", spec={"valuesContent": "extra: yes"}))
+    wait_for_job_log(api, "extra: yes")
+
+    (files / "chart.yaml").unlink()
+    wait_for_report(api, "chart", "not deleted: HelmChart kube-system/web")
+    api.delete("helmchart", "web")  # at once, because it has no release
+    api.wait_list("job", lambda jobs: not jobs, ALL)
 
 
 def undescribed_fields(schema, path):
@@ -179,25 +164,21 @@ def undescribed_fields(schema, path):
             yield from undescribed_fields(schema[key], path)
 
 
-def main():
-    harness.fetch_kubectl()
-    harness.enter_namespace()
-    test = Test()
-    return harness.run_steps(
-        "manifests",
-        [
-            test.files_are_applied_and_changed,
-            test.a_file_that_is_being_replaced_deletes_nothing,
-            test.an_object_that_was_terminating_is_applied_again,
-            test.errors_are_reported,
-            test.files_removed_while_the_server_is_down_are_noticed,
-            test.a_helm_chart_gets_its_job,
-            test.values_that_change_run_helm_again,
-            test.a_chart_without_a_release_is_deleted_at_once,
-            test.every_built_in_field_is_described,
-        ],
-        test.cluster,
+def test_every_built_in_field_is_described(api):
+    """Here, because the Addon CRD exists only once there is a manifest."""
+
+    def get(path):
+        return api.expect(200, "GET", path)
+
+    groups = (
+        "gateway.networking.k8s.io/v1",
+        "gateway.networking.k8s.io/v1beta1",
+        "helm.cattle.io/v1",
+        "k3s.cattle.io/v1",
     )
-
-
-sys.exit(main())
+    expected = {"api/v1", *(f"apis/{group}" for group in groups)}
+    wait_for("the built-in CRDs in /openapi/v3", lambda: expected <= get("/openapi/v3")["paths"].keys())
+    for entry in get("/openapi/v3")["paths"].values():
+        for name, schema in get(entry["serverRelativeURL"]).get("components", {}).get("schemas", {}).items():
+            assert schema.get("description") or "x-kubernetes-group-version-kind" not in schema, name
+            assert not list(undescribed_fields(schema, name))

@@ -1,25 +1,15 @@
 """Every kind of owner is deleted in every cascade mode, with pods that own a PVC and a ResourceClaim: no finalizers deadlock."""
 import json
-import sys
 
-import harness
-from harness import Cluster, check, wait_for
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = Cluster()
+import images
+from common import wait_equal
+from manifests import manifest
+from nodes import Server
+
 IMAGE = "busybox:e2e"
-
-
-def start_server():
-    (cluster.data / "preload").mkdir()
-    harness.docker_archive(cluster.data / "preload" / "busybox.tar", IMAGE, ["sleep", "1000"])
-    cluster.start()
-    cluster.wait_for_node()
-
-
-MODES = ("foreground", "background", "orphan")
-ALL = "pod,rc,replicaset,deployment,statefulset,daemonset,job,cronjob,service,pvc,resourceclaim,controllerrevision,endpointslice"
+KINDS = "pod rc replicaset deployment statefulset daemonset job cronjob service pvc resourceclaim controllerrevision endpointslice"
 PVC = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
 POD = {
     "terminationGracePeriodSeconds": 1,
@@ -57,75 +47,36 @@ OBJECTS = [
 ]
 
 
-def names(namespace, *query):
-    return cluster.kubectl("get", "-n", namespace, *query, "-o", "name").stdout.split()
+@pytest.fixture(scope="module")
+def server():
+    server = Server()
+    (server.data / "preload").mkdir()
+    images.docker_archive(server.data / "preload/busybox.tar", IMAGE, ["sleep", "1000"])
+    return server.start()
 
 
-def create_owners():
-    for mode in MODES:
-        cluster.kubectl("create", "namespace", mode)
-        cluster.kubectl(
-            "create",
-            "-n",
-            mode,
-            "-f",
-            "-",
-            stdin="\n".join(
-                json.dumps({"apiVersion": version, "kind": kind, "metadata": {"name": kind.lower()}, "spec": spec})
-                for version, kind, spec in OBJECTS
-            ),
-        )
-        cluster.kubectl("create", "-n", mode, "job", "manual", "--from=cronjob/cronjob")
-    for mode in MODES:
-        wait_for(
-            f"running pods in {mode}", lambda: len(names(mode, "pod", "--field-selector=status.phase=Running")) == 8, 90
-        )
-
-
-def delete_owners():
-    for mode in MODES:
-        cluster.kubectl(
-            "delete",
-            "-n",
-            mode,
-            *(f"{kind}/{kind}".lower() for _, kind, _ in OBJECTS),
-            f"--cascade={mode}",
-            "--timeout=60s",
-        )
-    for mode in ("foreground", "background"):
-        wait_for(f"no dependents in {mode}", lambda: not names(mode, ALL), 60)
-    assert len(names("orphan", "pod")) == 7 and len(names("orphan", "pvc")) == 9, f"wrong orphans: {names('orphan', ALL)}"
-
-
-def delete_a_manifest_that_starts_with_its_namespace():
-    objects = [
-        {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "bundle"}},
-        *(
-            {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"c{i}", "namespace": "bundle"}}
-            for i in range(20)
-        ),
-    ]
-    cluster.apply(*objects)
-    cluster.kubectl("delete", "--wait=false", "-f", "-", stdin="".join(map(json.dumps, objects)))
-
-
-def delete_namespaces():
-    for namespace, mode in zip(MODES, reversed(MODES)):
-        cluster.kubectl("delete", "namespace", namespace, f"--cascade={mode}", "--wait=false")
-    wait_for("no namespaces", lambda: not cluster.kubectl("get", "namespaces", *MODES, "--ignore-not-found").stdout, 90)
-    wait_for("no PersistentVolumes", lambda: not names("default", "pv"))
-
-
-sys.exit(
-    harness.run_steps(
-        "cascading_deletion",
-        [
-            start_server,
-            create_owners,
-            delete_owners,
-            delete_a_manifest_that_starts_with_its_namespace,
-            delete_namespaces,
-        ],
-        cluster,
-    )
+@pytest.mark.parametrize(
+    "policy, namespace_policy", [("Foreground", "Orphan"), ("Background", "Background"), ("Orphan", "Foreground")]
 )
+def test_owners_and_then_their_namespace_are_deleted(server, api, policy, namespace_policy):
+    api.create(*(manifest(kind, kind.lower(), version, spec=spec) for version, kind, spec in OBJECTS))
+    server.kubectl("create", "-n", api.namespace, "job", "manual", "--from=cronjob/cronjob")
+    api.wait_list("pod", lambda pods: len(pods) == 8, fieldSelector="status.phase=Running")
+    for _, kind, _ in OBJECTS:
+        api.delete(kind, kind.lower(), propagationPolicy=policy, wait=False)
+    for _, kind, _ in OBJECTS:
+        api.wait_gone(kind, kind.lower())
+    if policy == "Orphan":
+        assert (len(api.names("pod")), len(api.names("pvc"))) == (7, 9)
+    else:
+        for kind in KINDS.split():
+            api.wait_list(kind, lambda dependents: not dependents)
+    api.delete("namespace", api.namespace, propagationPolicy=namespace_policy)
+    wait_equal(lambda: api.names("pv"), [])
+
+
+def test_kubectl_deletes_a_manifest_that_starts_with_its_namespace(server):
+    contents = (manifest("ConfigMap", f"c{i}", metadata={"namespace": "bundle"}) for i in range(20))
+    objects = manifest("Namespace", "bundle"), *contents
+    server.api.create(*objects)
+    server.kubectl("delete", "--wait=false", "-f", "-", input="".join(map(json.dumps, objects)))

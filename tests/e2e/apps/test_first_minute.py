@@ -1,316 +1,225 @@
 """The basic workflow, with a real kubectl: a Deployment and a Service, a rolling update that loses
 no request, images imported and pulled, and a server that is killed under load."""
 import collections
+import concurrent.futures
+import contextlib
+import itertools
 import shutil
-import sys
-import threading
-import time
 
-import harness
-from harness import Cluster, Registry, check, http_get, wait_for
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = Cluster()
-WEB = str(harness.ROOT / "configs" / "examples" / "web.yaml")
+from api import CONNECTION_ERRORS, is_ready
+from common import ROOT, SKIFF, http_get, text_of, wait_equal, wait_for
+from images import Registry
+from manifests import BUSYBOX, demo_pod, manifest
+from networks import traffic
 
-
-def ready_pods(selector="app=web"):
-    items = cluster.json("get", "pods", "-l", selector)["items"]
-    return [
-        p
-        for p in items
-        if "deletionTimestamp" not in p["metadata"]
-        and any(c["type"] == "Ready" and c["status"] == "True" for c in p["status"].get("conditions", []))
-    ]
-
-
-def service_ip():
-    return cluster.json("get", "service", "web")["spec"]["clusterIP"]
-
-
-def node_ip():
-    addresses = cluster.json("get", "nodes")["items"][0]["status"]["addresses"]
-    return next(a["address"] for a in addresses if a["type"] == "InternalIP")
-
-
-def spread(host, port, requests=90):
-    seen = collections.Counter()
-    for _ in range(requests):
-        status, body = http_get(host, port)
-        assert status == 200, f"status {status} from {host}:{port}"
-        seen[body.strip()] += 1
-    return seen
-
-
-class LoadGenerator:
-    """Requests in a loop, each on a new connection."""
-
-    def __init__(self, host, port):
-        self.host, self.port = host, port
-        self.good, self.errors = 0, []
-        self.stopped = False
-        self.thread = threading.Thread(daemon=True, target=self.run)
-        self.thread.start()
-
-    def run(self):
-        while not self.stopped:
-            try:
-                status, _ = http_get(self.host, self.port)
-                if status == 200:
-                    self.good += 1
-                else:
-                    self.errors.append(str(status))
-            except OSError as problem:
-                self.errors.append(repr(problem))
-            time.sleep(0.005)
-
-    def stop(self):
-        self.stopped = True
-        self.thread.join()
-
-
-def start_server():
-    print(f"     first start to /readyz through kubectl: {cluster.start():.3f} s")
-
-
-def node_is_ready():
-    def ready():
-        nodes = cluster.json("get", "nodes")["items"]
-        return nodes and any(c["type"] == "Ready" and c["status"] == "True" for c in nodes[0]["status"]["conditions"])
-
-    wait_for("a Ready node", ready)
-    print("     " + cluster.kubectl("get", "nodes").stdout.strip().replace("\n", "\n     "))
-
-
-def apply_web():
-    began = time.monotonic()
-    out = cluster.kubectl("apply", "-f", WEB).stdout
-    assert "deployment.apps/web created" in out and "service/web created" in out, out
-    wait_for("3 Ready pods", lambda: len(ready_pods()) == 3)
-    print(f"     apply to 3 Ready: {time.monotonic() - began:.2f} s")
-    out = cluster.kubectl("rollout", "status", "deployment/web", "--timeout=30s").stdout
-    assert "successfully rolled out" in out
-
-
-def get_all_lists_the_workload():
-    out = cluster.kubectl("get", "all", "-o", "wide").stdout
-    for word in ("pod/web-", "service/web", "deployment.apps/web", "replicaset.apps/web-", "3/3", "skiff/demo"):
-        assert word in out, f"get all lacks {word}:\n{out}"
-    out = cluster.kubectl("describe", "deployment", "web").stdout
-    assert "ScalingReplicaSet" in out and "3 available" in out, out
-    pod = ready_pods()[0]["metadata"]["name"]
-    wait_for("the pod's Events", lambda: "Started" in cluster.kubectl("events", f"--for=pod/{pod}").stdout)
-    out = cluster.kubectl("describe", "pod", pod).stdout
-    assert "Successfully assigned default/" in out and "Started" in out, out
-    assert "Endpoints:" in cluster.kubectl("describe", "service", "web").stdout, "describe service"
-    assert "Allocated resources" in cluster.kubectl("describe", "node").stdout, "describe node"
-    out = cluster.kubectl("logs", pod).stdout
-    assert "listening on port 8080" in out, "logs: " + out
-    out = cluster.kubectl("logs", "deployment/web", "--all-pods=true", "--tail=5").stdout
-    assert "listening" in out, "logs of the deployment: " + out
-    out = cluster.kubectl("explain", "deployment.spec.replicas").stdout
-    assert "replicas" in out and "integer" in out, out
-    assert cluster.kubectl("diff", "-f", WEB).stdout == "", "diff of what was applied"
-    out = cluster.kubectl("apply", "-f", WEB).stdout
-    assert "deployment.apps/web unchanged" in out
-
-
-def requests_spread():
-    for host, port in ((service_ip(), 80), (node_ip(), 30080), ("127.0.0.1", 30080)):
-        seen = spread(host, port)
-        assert len(seen) == 3 and min(seen.values()) >= 5, f"{host}:{port} spread over {dict(seen)}"
-
-
-def a_pod_reaches_its_service():
-    pods = {p["metadata"]["name"]: p["status"]["podIP"] for p in ready_pods()}
-    for address in pods.values():  # by way of the service, now and then to itself
-        for _ in range(6):
-            status, body = http_get(address, 8080, f"/get?url=http://{service_ip()}/")
-            assert status == 200 and body.strip() in pods, f"{address}: {status} {body}"
-
-
-def scale():
-    cluster.kubectl("scale", "deployment/web", "--replicas=5")
-    wait_for("5 Ready pods", lambda: len(ready_pods()) == 5)
-    cluster.kubectl("scale", "deployment/web", "--replicas=3")
-    wait_for("3 pods", lambda: len(cluster.json("get", "pods", "-l", "app=web")["items"]) == 3)
-
-
-def rolling_update_loses_nothing():
-    cluster.image("tag", "skiff/demo", "skiff/demo:v2")
-    generators = [LoadGenerator(service_ip(), 80), LoadGenerator(node_ip(), 30080)]
-    try:
-        cluster.kubectl("set", "image", "deployment/web", "web=skiff/demo:v2")
-        cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
-        wait_for("deletion of the old pods", lambda: len(cluster.json("get", "pods", "-l", "app=web")["items"]) == 3)
-        cluster.kubectl("rollout", "undo", "deployment/web")
-        cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
-        wait_for("deletion of the old pods", lambda: len(cluster.json("get", "pods", "-l", "app=web")["items"]) == 3)
-    finally:
-        for load in generators:
-            load.stop()
-    errors = [e for load in generators for e in load.errors]
-    good = sum(load.good for load in generators)
-    assert not errors, f"{len(errors)} of {good + len(errors)} requests failed: {errors[:3]}"
-    print(f"     {good} requests, no error")
-    image = cluster.json("get", "deployment", "web")["spec"]["template"]["spec"]["containers"][0]["image"]
-    assert image == "skiff/demo"
-    assert "3" in cluster.kubectl("rollout", "history", "deployment/web").stdout, "rollout history"
-
-
-def run_pod(name, image, seconds=30):
-    cluster.kubectl("run", name, f"--image={image}", "--restart=Never")
-    wait_for(f"pod {name} Running", lambda: cluster.json("get", "pod", name)["status"]["phase"] == "Running", seconds)
-    address = cluster.json("get", "pod", name)["status"]["podIP"]
-
-    def answers():
-        try:
-            return http_get(address, 8000)[1] == "busybox says hello\n"
-        except OSError:
-            return False
-
-    wait_for(f"{name} to answer", answers)
-
-
+pytestmark = pytest.mark.long
+WEB = ROOT / "configs/examples/web.yaml"
 HTTPD = ["sh", "-c", "echo $GREETING from $(hostname); exec httpd -f -p 8000 -h /www"]
 
 
-def imported_image():
-    archive = cluster.data / "busybox.tar"
-    harness.docker_archive(archive, "local/busybox:1", HTTPD)
-    cluster.image("import", str(archive))
-    assert "local/busybox:1" in cluster.image("ls").stdout, "image ls"
-    run_pod("imported", "local/busybox:1")
-    out = wait_for("the log", lambda: cluster.kubectl("logs", "imported").stdout)
-    assert out == "hello from imported\n", "logs: " + repr(out)
+@pytest.fixture(scope="module")
+def api(server):
+    return server.api
 
 
-def pulled_image():
-    registry = Registry(str(cluster.data))
-    try:
-        registry.push("team/busybox", "2", HTTPD)
-        run_pod("pulled", "127.0.0.1:5000/team/busybox:2")
-        events = "get", "events", "--field-selector", "involvedObject.name=pulled"
-        wait_for("the Event", lambda: "Successfully pulled image" in cluster.kubectl(*events).stdout)
-    finally:
-        registry.stop()
+@pytest.fixture(scope="module")
+def kubectl(server):
+    return lambda *args: server.kubectl(*args).stdout
 
 
-def failing_pods_report_a_reason():
-    cluster.kubectl("run", "nowhere", "--image=127.0.0.1:5999/none:1")
-    cluster.kubectl("run", "nocommand", "--image=local/busybox:1", "--command", "--", "/no/such/file")
-    cluster.kubectl(
-        "run",
-        "huge",
-        "--image=skiff/demo",
-        '--overrides={"spec":{"containers":[{"name":"huge","image":"skiff/demo",'
-        '"resources":{"requests":{"memory":"9Ti"}}}]}}',
-    )
+@pytest.fixture(scope="module")
+def frontends(api, kubectl):
+    """Deploys the example, and returns its cluster IP, its node port and that on loopback."""
+    output = kubectl("apply", "-f", WEB)
+    assert "deployment.apps/web created" in output and "service/web created" in output
+    assert "successfully rolled out" in kubectl("rollout", "status", "deployment/web")
+    node_ip = next(a["address"] for a in api.get("node", "node")["status"]["addresses"] if a["type"] == "InternalIP")
+    return (api.get("service", "web")["spec"]["clusterIP"], 80), (node_ip, 30080), ("127.0.0.1", 30080)
 
+
+@pytest.fixture
+def pods(api, frontends):
+    """The example's pods by name, once its Service reaches exactly these."""
+    pods = ready_pods(api)
+    wait_equal(lambda: {answer(*frontends[0]) for _ in range(30)}, set(pods))
+    return pods
+
+
+def ready_pods(api, count=3):
+    def settled(pods):
+        return len(pods) == count and all(is_ready(pod) and "deletionTimestamp" not in pod["metadata"] for pod in pods)
+
+    return {pod["metadata"]["name"]: pod for pod in api.wait_list("pod", settled, labelSelector="app=web")}
+
+
+def answer(*target):
+    """The body of a successful response, or None."""
+    with contextlib.suppress(*CONNECTION_ERRORS):
+        status, body = http_get(*target)
+        return body.strip() if status == 200 else None
+
+
+def load_on(frontend):
+    return traffic(lambda: http_get(*frontend)[0], pause=0.005)
+
+
+def test_kubectl_shows_the_workload(api, kubectl, pods):
+    pod = min(pods)
+    for reason in "Scheduled", "Started":
+        api.wait_event(pod, reason)
+    api.wait_rollout("deployment", "web")
+    for command, texts in {
+        "get nodes": [" Ready "],
+        "get all -o wide": [
+            "pod/web-",
+            "service/web",
+            "deployment.apps/web",
+            "replicaset.apps/web-",
+            "3/3",
+            "skiff/demo",
+        ],
+        "describe deployment web": ["ScalingReplicaSet", "3 available"],
+        f"events --for=pod/{pod}": ["Started"],
+        f"describe pod {pod}": ["Successfully assigned default/", "Started"],
+        "describe service web": ["Endpoints:"],
+        "describe node": ["Allocated resources"],
+        f"logs {pod}": ["listening on port 8080"],
+        "logs deployment/web --all-pods=true --tail=5": ["listening"],
+        "explain deployment.spec.replicas": ["replicas", "integer"],
+    }.items():
+        output = kubectl(*command.split())
+        assert all(text in output for text in texts), f"{command}:\n{output}"
+
+
+def test_applying_again_changes_nothing(kubectl, pods):
+    assert kubectl("diff", "-f", WEB) == ""
+    assert "deployment.apps/web unchanged" in kubectl("apply", "-f", WEB)
+
+
+def test_requests_spread(frontends, pods):
+    for frontend in frontends:
+        seen = collections.Counter(answer(*frontend) for _ in range(90))
+        assert seen.keys() == pods.keys() and min(seen.values()) >= 5, frontend
+
+
+def test_a_pod_reaches_its_service_and_so_sometimes_itself(frontends, pods):
+    for pod in list(pods.values()) * 6:
+        assert answer(pod["status"]["podIP"], 8080, f"/get?url=http://{frontends[0][0]}/") in pods
+
+
+def test_scaling(api, kubectl, pods):
+    for replicas in 5, 3:
+        kubectl("scale", "deployment/web", f"--replicas={replicas}")
+        ready_pods(api, replicas)
+
+
+def test_a_rolling_update_and_its_undoing_lose_no_request(server, api, kubectl, frontends, pods):
+    server.skiff("image", "tag", "skiff/demo", "skiff/demo:v2")
+    with load_on(frontends[0]), load_on(frontends[1]):
+        for command in "set image deployment/web web=skiff/demo:v2", "rollout undo deployment/web":
+            kubectl(*command.split())
+            kubectl("rollout", "status", "deployment/web")
+            ready_pods(api)
+    assert api.get("deployment", "web")["spec"]["template"]["spec"]["containers"][0]["image"] == "skiff/demo"
+    assert "3" in kubectl("rollout", "history", "deployment/web")
+
+
+def check_image_runs(server, name, image):
+    server.kubectl("run", name, f"--image={image}", "--restart=Never")
+    address = server.api.wait_phase(name, "Running")["status"]["podIP"]
+    wait_equal(lambda: answer(address, 8000), "busybox says hello")
+    wait_equal(lambda: server.api.logs(name), f"hello from {name}\n")
+    server.api.delete("pod", name, gracePeriodSeconds=1)
+
+
+def test_an_imported_image_runs(server):
+    image = server.load(name="local/httpd:1", command=HTTPD)
+    assert image in server.skiff("image", "ls").stdout
+    check_image_runs(server, "imported", image)
+
+
+def test_a_pulled_image_runs(server, tmp_path):
+    Registry(tmp_path).push("team/busybox", "2", HTTPD)
+    check_image_runs(server, "pulled", "127.0.0.1:5000/team/busybox:2")
+    server.api.wait_event("pulled", text="Successfully pulled image")
+
+
+def test_failing_pods_report_a_reason(api, kubectl):
     def reason(pod):
-        statuses = cluster.json("get", "pod", pod)["status"].get("containerStatuses", [{}])
-        state = statuses[0].get("state", {})
-        return next(iter(state.values()), {}).get("reason", "")
+        return next(iter(pod["status"]["containerStatuses"][0]["state"].values()), {}).get("reason")
 
-    wait_for("ImagePullBackOff", lambda: reason("nowhere") in ("ErrImagePull", "ImagePullBackOff"))
-    wait_for("a start error", lambda: reason("nocommand") in ("RunContainerError", "StartError", "CrashLoopBackOff"))
-    wait_for("Insufficient memory", lambda: "Insufficient memory" in cluster.kubectl("describe", "pod", "huge").stdout)
-    cluster.kubectl("delete", "pod", "nowhere", "nocommand", "huge", "imported", "pulled", "--grace-period=1")
-
-
-def container_ids():
-    out = {}
-    for pod in cluster.json("get", "pods", "-l", "app=web")["items"]:
-        for status in pod["status"]["containerStatuses"]:
-            out[pod["metadata"]["name"]] = (status["containerID"], status["restartCount"])
-    return out
+    api.create(
+        demo_pod("nowhere", {"image": "127.0.0.1:5999/none:1"}),
+        demo_pod("nocommand", {"image": BUSYBOX, "command": ["/no/such/file"]}),
+        demo_pod("huge", {"resources": {"requests": {"memory": "9Ti"}}}),
+    )
+    api.wait("pod", "nowhere", lambda pod: reason(pod) in ("ErrImagePull", "ImagePullBackOff"))
+    api.wait("pod", "nocommand", lambda pod: reason(pod) in ("RunContainerError", "StartError", "CrashLoopBackOff"))
+    wait_for("the Event", lambda: "Insufficient memory" in kubectl("describe", "pod", "huge"))
+    api.delete("pod", "nowhere", "nocommand", "huge", gracePeriodSeconds=1)
 
 
-def killed_under_load():
-    before = container_ids()
-    wait_for("the shims of deleted pods to exit", lambda: len(cluster.shims()) == len(before))
-    shims = sorted(cluster.shims())
-    load = LoadGenerator(service_ip(), 80)
+@contextlib.contextmanager
+def pods_undisturbed(server, frontend):
+    """For a block that restarts the server."""
+
+    def containers():
+        statuses = {name: pod["status"]["containerStatuses"][0] for name, pod in ready_pods(server.api).items()}
+        wait_equal(lambda: len(server.shims()), len(statuses))
+        return sorted(server.shims()), {
+            name: (one["containerID"], one["restartCount"]) for name, one in statuses.items()
+        }
+
+    before = containers()
+    with load_on(frontend):
+        yield
+        # The life of another pod shows that the kubelet is at work again.
+        server.api.create(demo_pod("later"))
+        server.api.wait_ready("later")
+        server.api.delete("pod", "later", gracePeriodSeconds=1)
+    assert containers() == before
+    wait_equal(lambda: {answer(*frontend) for _ in range(90)}, set(before[1]))
+
+
+def test_a_server_that_is_killed_under_load_loses_nothing(server, api, frontends, pods):
     acknowledged = []
-    over = threading.Event()
 
     def write(writer):
-        n = 0
-        while not over.is_set():
-            name = f"kept-{writer}-{n}"
-            done = cluster.kubectl("create", "configmap", name, f"--from-literal=n={n}", ok=False)
-            if done.returncode == 0:
-                acknowledged.append(name)
-            n += 1
+        for n in itertools.count():  # until the connection fails
+            api.create(manifest("ConfigMap", f"kept-{writer}-{n}", data={"n": str(n)}))
+            acknowledged.append(f"kept-{writer}-{n}")
 
-    writers = [threading.Thread(daemon=True, target=write, args=(i,)) for i in range(4)]
-    for thread in writers:
-        thread.start()
-    wait_for("some writes", lambda: len(acknowledged) > 10, 60)
-    cluster.kill()
-    over.set()
-    for thread in writers:
-        thread.join()
-    print(f"     killed -9; start to /readyz: {cluster.start():.3f} s; {len(acknowledged)} writes acknowledged")
-    kept = {c["metadata"]["name"] for c in cluster.json("get", "configmaps")["items"]}
-    assert len(acknowledged) > 5 and not set(acknowledged) - kept, f"lost: {set(acknowledged) - kept}"
-    wait_for("3 Ready pods", lambda: len(ready_pods()) == 3)
-    time.sleep(2)
-    load.stop()
-    assert container_ids() == before, f"containers changed: {before} -> {container_ids()}"
-    assert sorted(cluster.shims()) == shims, "shims changed"
-    assert not load.errors, f"{len(load.errors)} requests failed while the server was down: {load.errors[:3]}"
-    wait_for("requests to spread", lambda: len(spread(service_ip(), 80)) == 3)
+    with pods_undisturbed(server, frontends[0]):
+        with concurrent.futures.ThreadPoolExecutor(4) as pool:
+            pool.map(write, range(4))
+            wait_for("some writes", lambda: len(acknowledged) > 10)
+            server.kill()
+        server.start()
+        assert set(acknowledged) <= set(api.names("configmap"))
 
 
-def upgraded():
-    """Another executable takes the old one's place, as an upgrade does; the server is started again with it."""
-    before, shims = container_ids(), sorted(cluster.shims())
-    load = LoadGenerator(service_ip(), 80)
-    fresh = cluster.data / "skiff"
-    shutil.copy(cluster.skiff, fresh)
-    with open(fresh, "ab") as program:
+@pytest.mark.isolated
+def test_another_executable_takes_over_the_pods_and_removes_them(server, api, kubectl, frontends, pods):
+    server.binary = shutil.copy(SKIFF, server.files / "skiff")
+    with open(server.binary, "ab") as program:
         program.write(b"another build")
-    cluster.stop()
-    cluster.skiff = str(fresh)
-    cluster.start()
-    wait_for("3 Ready pods", lambda: len(ready_pods()) == 3)
-    time.sleep(1)
-    load.stop()
-    assert container_ids() == before and sorted(cluster.shims()) == shims, "containers or shims changed"
-    assert not load.errors, f"{len(load.errors)} requests failed during the upgrade: {load.errors[:3]}"
-    name = sorted(before)[0]
-    cluster.kubectl("delete", "pod", name, "--timeout=30s")  # an old shim obeys the new server
-    wait_for("3 Ready pods", lambda: len(ready_pods()) == 3 and name not in container_ids())
+    with pods_undisturbed(server, frontends[0]):
+        server.restart()
+    kubectl("delete", "pod", min(pods), "--timeout=30s")  # an old shim obeys before the grace period ends
+    assert min(pods) not in ready_pods(api)
+    kubectl("delete", "-f", WEB)
+    check_that_nothing_is_left(server)
 
 
-def delete_everything():
-    cluster.kubectl("delete", "-f", WEB, "--timeout=60s")
-    wait_for("no pod", lambda: not cluster.json("get", "pods")["items"], 60)
-    wait_for("no shim", lambda: not cluster.shims())
-    wait_for("no mount", lambda: cluster.state not in harness.text_of("/proc/mounts"))
+def check_that_nothing_is_left(server):
+    server.api.wait_list("pod", lambda pods: not pods)
+    wait_equal(server.shims, [])
+    wait_for("no mount", lambda: server.state not in text_of("/proc/mounts"))
 
 
-sys.exit(
-    harness.run_steps(
-        "first minute",
-        [
-            start_server,
-            node_is_ready,
-            apply_web,
-            get_all_lists_the_workload,
-            requests_spread,
-            a_pod_reaches_its_service,
-            scale,
-            rolling_update_loses_nothing,
-            imported_image,
-            pulled_image,
-            failing_pods_report_a_reason,
-            killed_under_load,
-            upgraded,
-            delete_everything,
-        ],
-        cluster,
-    )
-)
+def test_no_pod_leaves_a_shim_or_a_mount(server, api, pods):
+    api.patch("deployment", "web", {"spec": {"replicas": 0}})
+    check_that_nothing_is_left(server)
+    api.patch("deployment", "web", {"spec": {"replicas": 3}})

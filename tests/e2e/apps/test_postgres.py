@@ -1,122 +1,77 @@
 """Debian's PostgreSQL keeps committed data in a StatefulSet's PVC when everything is killed during
 writes, when its pod is replaced, and when the StatefulSet is deleted and recreated."""
+import contextlib
 import os
 import signal
 import subprocess
 
-import harness
-from harness import Cluster, check, children_of, wait_for
-from postgres_image import DATABASE, fetch_postgres, make_image
+import pytest
 
-harness.fetch_kubectl()
-if not os.environ.get("SKIFF_E2E_NETNS"):
-    fetch_postgres()
-harness.enter_namespace()
-cluster = Cluster()
+import tools
+from common import wait_equal, wait_for
+from manifests import busybox_pod
+from node_state import children_of
+from postgres_image import DATABASE, make_image
 
-
-def sql(text, *more, ok=True):
-    return cluster.kubectl("exec", "db-0", "--", "psql", "-h", "/tmp", "-U", "postgres", "-Atc", text, *more, ok=ok)
+pytestmark = pytest.mark.full
+PSQL = "psql", "-h", "/tmp", "-U", "postgres", "-Atq"
 
 
-def is_ready():
-    done = cluster.kubectl("wait", "--for=condition=Ready", "pod/db-0", "--timeout=60s", ok=False)
-    output = "" if done.returncode == 0 else cluster.kubectl("logs", "db-0", ok=False).stdout
-    assert done.returncode == 0, done.stderr + output[-2000:]
+@pytest.fixture(scope="module")
+def api(server):
+    make_image(server.files / "postgres.tar")
+    server.skiff("image", "import", server.files / "postgres.tar")
+    server.api.create(DATABASE)
+    server.api.wait_ready("db-0")
+    sql(server.api, "create table kept (n serial primary key); insert into kept default values")
+    return server.api
 
 
-def a_database_runs_on_a_pvc():
-    cluster.start()
-    archive = cluster.data / "postgres.tar"
-    make_image(archive)
-    cluster.image("import", str(archive))
-    archive.unlink()
-    cluster.kubectl("apply", "-f", "-", stdin=DATABASE)
-    wait_for("the pod", lambda: cluster.kubectl("get", "pod", "db-0", ok=False).returncode == 0)
-    is_ready()
-    sql("create table kept (n serial primary key)")
+def sql(api, text, ok=True):
+    return api.exec("db-0", *PSQL, "-c", text, ok=ok).stdout
 
 
-def processes():
+def kill_everything(server):
     """The server, the shims and all that runs in their pods."""
-    found, next_ones = [cluster.process.pid], cluster.shims()
+    found, next_ones = [server.process.pid], server.shims()
     while next_ones:
         found += next_ones
         next_ones = [child for one in next_ones for child in children_of(one)]
-    return found
+    for process in found:
+        with contextlib.suppress(ProcessLookupError):  # it ended with one that was killed before it
+            os.kill(process, signal.SIGKILL)
+    server.process.wait()
 
 
-def committed_rows_survive_that_everything_is_killed():
-    inserts = cluster.data / "inserts"
-    inserts.write_text("insert into kept default values returning n;\n" * 20000)
+def test_committed_rows_survive_that_everything_is_killed(server, api):
+    inserts = server.write("inserts", "insert into kept default values returning n;\n" * 20000)
+    command = [tools.kubectl(), "--kubeconfig", server.kubeconfig, "exec", "-i", "db-0", "--", *PSQL]
     for _ in range(3):
-        writer = subprocess.Popen(
-            [
-                str(harness.tools_dir() / "kubectl"),
-                "--kubeconfig",
-                str(cluster.kubeconfig),
-                "exec",
-                "-i",
-                "db-0",
-                "--",
-                "psql",
-                "-h",
-                "/tmp",
-                "-U",
-                "postgres",
-                "-Atq",
-            ],
-            stdin=open(inserts),
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
-            text=True,
-        )
-        acknowledged = [int(writer.stdout.readline()) for _ in range(200)]
-        for process in processes():
-            try:
-                os.kill(process, signal.SIGKILL)
-            except ProcessLookupError:
-                pass  # it ended with one that was killed before it
-        cluster.process.wait()
+        writer = subprocess.Popen(command, stdin=open(inserts), stdout=subprocess.PIPE, text=True)
+        acknowledged = [writer.stdout.readline() for _ in range(200)]
+        kill_everything(server)
         writer.kill()
-        rest = writer.communicate()[0]
-        acknowledged += map(int, rest[: rest.rfind("\n") + 1].split())  # the last line may be cut
-        cluster.start()
-        wait_for("the database", lambda: sql("select 1", ok=False).stdout == "1\n", 60)
-        kept = set(map(int, sql("select n from kept").stdout.split()))
-        assert kept.issuperset(acknowledged), f"rows are lost: {sorted(set(acknowledged) - kept)}"
+        acknowledged += (line for line in writer.stdout if line.endswith("\n"))  # the last line may be cut
+        server.start()
+        wait_equal(lambda: sql(api, "select 1", ok=False), "1\n")
+        assert set(map(int, acknowledged)) <= set(map(int, sql(api, "select n from kept").split()))
 
 
-def another_pod_finds_the_data():
-    rows = sql("select count(*) from kept").stdout
-    cluster.kubectl("delete", "pod", "db-0")
-    wait_for("another pod", lambda: sql("select count(*) from kept", ok=False).stdout == rows, 60)
-    cluster.kubectl("delete", "statefulset", "db")
-    cluster.kubectl("wait", "--for=delete", "pod/db-0", "--timeout=60s")
-    cluster.kubectl("apply", "-f", "-", stdin=DATABASE)
-    wait_for("the pod of another StatefulSet", lambda: sql("select count(*) from kept", ok=False).stdout == rows, 60)
+def test_another_pod_finds_the_data(api):
+    count = "select count(*) from kept"
+    rows = sql(api, count)
+    api.delete("pod", "db-0")
+    wait_equal(lambda: sql(api, count, ok=False), rows)
+    api.delete("statefulset", "db")
+    api.wait_gone("pod", "db-0")
+    api.apply(DATABASE)
+    wait_equal(lambda: sql(api, count, ok=False), rows)
 
 
-def other_pods_reach_it_by_name():
-    is_ready()
-    # Reads the log, because `run -i` loses output from before it attaches. The DNS record lags behind readiness.
-    cluster.kubectl(
-        "run",
-        "client",
-        "--image=local/postgres:1",
-        "--restart=Never",
-        "--",
-        "sh",
-        "-c",
-        """until psql -h db-0.db -U postgres -Atc "select 'reached'"; do sleep 0.2; done""",
-    )
-    wait_for("its answer", lambda: "reached" in cluster.kubectl("logs", "client", ok=False).stdout, 60)
-
-
-STEPS = [
-    a_database_runs_on_a_pvc,
-    committed_rows_survive_that_everything_is_killed,
-    another_pod_finds_the_data,
-    other_pods_reach_it_by_name,
-]
-raise SystemExit(harness.run_steps("postgres", STEPS, cluster))
+def test_other_pods_reach_it_by_name(api):
+    api.wait_ready("db-0")
+    # The DNS record lags behind readiness.
+    script = """until psql -h db-0.db -U postgres -Atc "select 'reached'"; do sleep 0.2; done"""
+    api.create(busybox_pod("client", script, {"image": "local/postgres:1"}, restartPolicy="Never"))
+    api.wait_phase("client", "Succeeded")
+    wait_for("its answer", lambda: "reached" in api.logs("client"))

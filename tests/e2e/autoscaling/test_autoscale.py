@@ -1,16 +1,11 @@
 """HorizontalPodAutoscaler (HPA) through `kubectl autoscale`: a Deployment scales up under load and
 down afterwards. The pods generate load while a file exists on the node."""
-import json
-import sys
+import pytest
 
-import harness
-from harness import Cluster, check, wait_for
-
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = Cluster(flags=["--horizontal-pod-autoscaler-sync-period", "2s"])
-IMAGE = "busybox:e2e"
-LOAD = cluster.data / "load"
+from api import condition
+from common import wait_for
+from manifests import BUSYBOX, deployment
+from nodes import Server
 
 # Memory, not CPU: how much of that a pod gets depends on what else the machine does.
 WORK = """while true; do
@@ -19,94 +14,7 @@ WORK = """while true; do
   fi
   sleep 1
 done"""
-DEPLOYMENT = {
-    "apiVersion": "apps/v1",
-    "kind": "Deployment",
-    "metadata": {"name": "web"},
-    "spec": {
-        "replicas": 1,
-        "selector": {"matchLabels": {"app": "web"}},
-        "template": {
-            "metadata": {"labels": {"app": "web"}},
-            "spec": {
-                "terminationGracePeriodSeconds": 0,
-                "volumes": [
-                    {"name": "load", "hostPath": {"path": str(LOAD)}},
-                    {"name": "memory", "emptyDir": {"medium": "Memory"}},
-                ],
-                "containers": [
-                    {
-                        "name": "c",
-                        "image": IMAGE,
-                        "command": ["sh", "-c", WORK],
-                        "volumeMounts": [
-                            {"name": "load", "mountPath": "/load"},
-                            {"name": "memory", "mountPath": "/memory"},
-                        ],
-                    }
-                ],
-            },
-        },
-    },
-}
-# A target of 10 MiB per pod, and no stabilization window for scaling down.
-RULES = {
-    "spec": {
-        "metrics": [
-            {
-                "type": "Resource",
-                "resource": {"name": "memory", "target": {"type": "AverageValue", "averageValue": "10Mi"}},
-            }
-        ],
-        "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}},
-    }
-}
-
-
-def start_server():
-    cluster.start()
-    LOAD.mkdir()
-    archive = cluster.data / "busybox.tar"
-    harness.docker_archive(archive, IMAGE, ["sleep", "1"])
-    cluster.image("import", str(archive))
-    wait_for(
-        "the service account", lambda: cluster.kubectl("get", "serviceaccount", "default", ok=False).returncode == 0
-    )
-    cluster.kubectl("apply", "-f", "-", stdin=json.dumps(DEPLOYMENT))
-    cluster.kubectl("rollout", "status", "deployment/web", "--timeout=30s")
-
-
-def replicas():
-    return cluster.json("get", "deployment", "web")["spec"]["replicas"]
-
-
-def scales_up_under_load():
-    (LOAD / "on").touch()
-    cluster.kubectl("autoscale", "deployment", "web", "--min=1", "--max=3", "--cpu-percent=50")
-    cluster.kubectl("patch", "hpa", "web", "-p", json.dumps(RULES))
-    wait_for("three replicas", lambda: replicas() == 3, 60, 0.5)
-    wait_for("the event", lambda: "SuccessfulRescale" in cluster.kubectl("get", "events").stdout)
-
-
-def scales_down_without_load():
-    (LOAD / "on").unlink()
-    wait_for("one replica", lambda: replicas() == 1, 60, 0.5)
-
-    def is_listed():
-        line = cluster.kubectl("get", "hpa", "web", "--no-headers").stdout
-        return "Deployment/web" in line and "/10Mi" in line
-
-    wait_for("what it measures", is_listed)
-    conditions = {c["type"]: c["status"] for c in cluster.json("get", "hpa", "web")["status"]["conditions"]}
-    assert conditions.get("AbleToScale") == "True" and "ScalingLimited" in conditions, str(conditions)
-
-
-def reports_unavailable_metrics():
-    cluster.kubectl(
-        "apply",
-        "-f",
-        "-",
-        stdin="""
+QUEUE = """
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata: {name: queue}
@@ -114,35 +22,49 @@ spec:
   scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}
   maxReplicas: 3
   metrics: [{type: External, external: {metric: {name: messages}, target: {type: Value, value: 5}}}]
-""",
-    )
-
-    def conditions():
-        status = cluster.json("get", "hpa", "queue").get("status", {})
-        return {c["type"]: c["reason"] for c in status.get("conditions", [])}
-
-    # Two autoscalers that select the same pods both stop scaling.
-    wait_for("the selector conflict", lambda: conditions().get("ScalingActive") == "AmbiguousSelector")
-    cluster.kubectl("delete", "hpa", "web")
-    wait_for("the metric's absence", lambda: conditions().get("ScalingActive") == "FailedGetExternalMetric")
+"""
 
 
-def the_server_stops_cleanly():
-    """Reading metrics must leave the autoscaler's workers cancellable."""
-    cluster.stop()
-    assert cluster.process.returncode == 0, cluster.tail(1)
+@pytest.fixture(scope="module")
+def server():
+    server = Server("--horizontal-pod-autoscaler-sync-period", "2s").start_node()
+    yield server
+    assert server.running
+    server.stop(20)  # reading metrics must leave the autoscaler's workers cancellable
 
 
-sys.exit(
-    harness.run_steps(
-        "autoscale",
-        [
-            start_server,
-            scales_up_under_load,
-            scales_down_without_load,
-            reports_unavailable_metrics,
-            the_server_stops_cleanly,
-        ],
-        cluster,
-    )
-)
+@pytest.fixture(autouse=True)
+def autoscaled(server, api, tmp_path):
+    volumes = [
+        {"name": "load", "hostPath": {"path": str(tmp_path)}},
+        {"name": "memory", "emptyDir": {"medium": "Memory"}},
+    ]
+    mounts = [{"name": name, "mountPath": "/" + name} for name in ("load", "memory")]
+    container = {"command": ["sh", "-c", WORK], "volumeMounts": mounts}
+    api.create(deployment("web", BUSYBOX, 1, container, volumes=volumes, terminationGracePeriodSeconds=0))
+    api.wait_rollout("deployment", "web")
+    server.kubectl("-n", api.namespace, "autoscale", "deployment", "web", "--min=1", "--max=3", "--cpu-percent=50")
+    memory = {"name": "memory", "target": {"type": "AverageValue", "averageValue": "10Mi"}}
+    behavior = {"scaleDown": {"stabilizationWindowSeconds": 0}}
+    api.patch("hpa", "web", {"spec": {"metrics": [{"type": "Resource", "resource": memory}], "behavior": behavior}})
+
+
+def test_replicas_follow_the_load(server, api, tmp_path):
+    def is_listed():
+        line = server.kubectl("-n", api.namespace, "get", "hpa", "web", "--no-headers").stdout
+        return "Deployment/web" in line and "/10Mi" in line
+
+    (tmp_path / "on").touch()
+    api.wait("deployment", "web", lambda one: one["spec"]["replicas"] == 3)
+    api.wait_event("web", "SuccessfulRescale")
+    (tmp_path / "on").unlink()
+    api.wait("deployment", "web", lambda one: one["spec"]["replicas"] == 1)
+    wait_for("what it measures", is_listed)
+    assert condition(api.wait_condition("hpa", "web", "AbleToScale"), "ScalingLimited")
+
+
+def test_a_second_autoscaler_and_unavailable_metrics_are_reported(api):
+    api.create(QUEUE)
+    api.wait("hpa", "queue", lambda one: condition(one, "ScalingActive")["reason"] == "AmbiguousSelector")
+    api.delete("hpa", "web")
+    api.wait("hpa", "queue", lambda one: condition(one, "ScalingActive")["reason"] == "FailedGetExternalMetric")

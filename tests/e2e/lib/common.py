@@ -65,6 +65,18 @@ def wait_for(what, probe, seconds=TIMEOUT, pause=None):
         time.sleep(pause or min(max(0.03, 2 * (now - probed), (now - began) / 10), 0.5))
 
 
+def wait_equal(probe, wanted, **options):
+    """Waits until probe() == wanted. A timeout shows the last value."""
+    __tracebackhide__ = True
+
+    def is_equal():
+        if (value := probe()) != wanted:
+            raise NotFound(value)
+        return True
+
+    wait_for(repr(wanted), is_equal, **options)
+
+
 def text_of(path):
     """Returns the contents of the file, or an empty string if it does not exist."""
     try:

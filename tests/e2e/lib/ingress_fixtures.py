@@ -1,13 +1,20 @@
 """Backends, certificates, objects and a client for tests of the Ingress proxy."""
 import base64
 import collections
+import contextlib
 import http.client
 import http.server
 import json
 import socket
 import ssl
-import subprocess
 import threading
+
+import sandbox
+from api import CONNECTION_ERRORS, objects, tls_context
+from common import TIMEOUT, run
+from manifests import manifest
+from networks import serve_http
+from slowdown import scaled
 
 NGINX = "nginx.ingress.kubernetes.io/"
 Response = collections.namedtuple("Response", "status headers body")
@@ -64,108 +71,125 @@ class Backend(http.server.BaseHTTPRequestHandler):
 
 
 def serve(address, port, tls=None):
-    server = http.server.ThreadingHTTPServer((address, port), Backend)
-    server.handle_error = lambda *_: None  # the proxy aborts some requests
-    if tls:
-        server.socket = tls.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
+    serve_http(address, port, Backend, tls)
 
 
-def issue(directory, name, issuer=None, authority=False):
-    """Writes NAME.key and NAME.crt, which also holds the chain below the root."""
-    signer = ["-CA", f"{issuer}.crt", "-CAkey", f"{issuer}.key"] if issuer else []
-    subprocess.run(
-        [
-            "openssl",
-            "req",
-            "-x509",
-            "-newkey",
-            "ec",
-            "-pkeyopt",
-            "ec_paramgen_curve:P-256",
-            "-nodes",
-            "-subj",
-            f"/CN={name}",
-            "-addext",
-            f"basicConstraints=critical,CA:{authority}".replace("True", "TRUE").replace("False", "FALSE"),
-            "-addext",
-            f"subjectAltName=DNS:{name}",
-            "-keyout",
-            f"{name}.key",
-            "-out",
-            f"{name}.crt",
-            *signer,
-        ],
-        cwd=directory,
-        check=True,
-        capture_output=True,
-    )
-    if issuer and not issuer.endswith("root"):
-        with open(directory / f"{name}.crt", "a") as chain:
-            chain.write((directory / f"{issuer}.crt").read_text())
+class Certificate:
+    """`crt` and `key` are paths. `crt` also holds the chain below the root."""
+
+    def __init__(self, name, issuer=None, authority=False, rsa=False):
+        directory = sandbox.directory()
+        self.crt, self.key, self.issuer = directory / "tls.crt", directory / "tls.key", issuer
+        command = f"""openssl req -x509 -nodes -subj /CN={name} -keyout {self.key} -out {self.crt}
+            -newkey {"rsa:2048" if rsa else "ec -pkeyopt ec_paramgen_curve:P-256"}
+            -addext basicConstraints=critical,CA:{str(authority).upper()} -addext subjectAltName=DNS:{name}"""
+        run(*command.split(), *(["-CA", issuer.crt, "-CAkey", issuer.key] if issuer else []))
+        self.pem = self.crt.read_text() + (issuer.pem if issuer and issuer.issuer else "")
+        self.crt.write_text(self.pem)
+        self.data = {"tls.crt": self.pem, "tls.key": self.key.read_text()}
+
+    def tls_secret(self, name, namespace="default"):
+        return {**secret(name, self.data, namespace), "type": "kubernetes.io/tls"}
+
+    def client_context(self):
+        return tls_context(None, self.crt, self.key)
+
+    def server_context(self):
+        """Asks for a client certificate of the same issuer, if there is one."""
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(self.crt, self.key)
+        if self.issuer:
+            context.load_verify_locations(self.issuer.crt)
+            context.verify_mode = ssl.CERT_OPTIONAL
+        return context
 
 
-def request(host, path="/", headers=None, method="GET", body=None, source="127.0.0.1", tls=None, sni=None):
-    """Sends one request to the proxy. `tls` is a client_context(). The status is 0 if the connection fails."""
-    connection = http.client.HTTPConnection(host, timeout=30)
-    try:
-        connection.sock = socket.create_connection(("127.0.0.1", 443 if tls else 80), 30, (source, 0))
-        if tls:
-            connection.sock = tls.wrap_socket(connection.sock, server_hostname=sni or host)
+def request(host, path="/", headers=None, method="GET", body=None, source="", tls=None, sni=None, to=None):
+    """Sends one request to the proxy, by default on loopback. `tls` is a context. The status is 0 if the connection fails."""
+    nothing = collections.defaultdict(dict)
+    with contextlib.closing(http.client.HTTPConnection(host)) as connection:
         try:
-            connection.request(method, path, body, headers or {})
-        except (BrokenPipeError, ConnectionResetError):
-            pass  # the response may come before the body is sent
-        response = connection.getresponse()
-        text = response.read().decode()
-        return Response(
-            response.status,
-            response.headers,
-            json.loads(text) if text.startswith("{") else collections.defaultdict(dict),
-        )
-    except (OSError, http.client.HTTPException):
-        return Response(0, collections.defaultdict(str), collections.defaultdict(dict))
-    finally:
-        connection.close()
+            connection.sock = socket.create_connection(to or ("127.0.0.1", 443 if tls else 80), 10, (source, 0))
+            connection.sock.settimeout(scaled(30))
+            if tls:
+                connection.sock = tls.wrap_socket(connection.sock, server_hostname=sni or host)
+            with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # the response may precede the body
+                connection.request(method, path, body, headers or {})
+            response = connection.getresponse()
+            text = response.read().decode()
+            return Response(response.status, response.headers, json.loads(text) if text.startswith("{") else nothing)
+        except CONNECTION_ERRORS:
+            return Response(0, collections.defaultdict(str), nothing)
 
 
-def client_context(directory=None, name=None):
-    context = ssl._create_unverified_context()
-    if name:
-        context.load_cert_chain(directory / f"{name}.crt", directory / f"{name}.key")
-    return context
+def status(*args, **options):
+    return request(*args, **options).status
 
 
-def resource(version, kind, name, metadata=None, **fields):
-    return {"apiVersion": version, "kind": kind, "metadata": {"name": name, **(metadata or {})}, **fields}
+def location(*args, **options):
+    response = request(*args, **options)
+    return response.status, response.headers["Location"]
+
+
+def served_certificate(host, address="127.0.0.1"):
+    with tls_context().wrap_socket(socket.create_connection((address, 443), TIMEOUT), server_hostname=host) as tls:
+        return ssl.DER_cert_to_PEM_cert(tls.getpeercert(True))
+
+
+def create_with_warnings(api, *manifests):
+    """Returns the server's warnings as one text."""
+    warnings = []
+    for one in objects(*manifests):
+        path = api.path(one["kind"], namespace=one["metadata"].get("namespace"), fieldValidation="Strict")
+        response = api.request("POST", path, one)
+        assert response.status == 201, response
+        warnings += response.warnings
+    return "\n".join(warnings)
+
+
+def wait_for_warning_events(api, reason, texts, **options):
+    def complete(events):
+        return all(any(text in event["message"] for event in events) for text in texts)
+
+    api.wait_list("event", complete, fieldSelector=f"type=Warning,reason={reason}", **options)
+
+
+def route_reasons(route):
+    return {c["type"]: c["reason"] for parent in route["status"]["parents"] for c in parent["conditions"]}
+
+
+def addresses_of(service_or_ingress):
+    return [entry["ip"] for entry in service_or_ingress["status"]["loadBalancer"].get("ingress", [])]
 
 
 def secret(name, data, namespace="default"):
-    return resource(
-        "v1",
-        "Secret",
-        name,
-        {"namespace": namespace},
-        data={key: base64.b64encode(text.encode()).decode() for key, text in data.items()},
+    data = {key: base64.b64encode(text.encode()).decode() for key, text in data.items()}
+    return manifest("Secret", name, metadata={"namespace": namespace}, data=data)
+
+
+def endpoint_slice(of, addresses, port, suffix="", ready=None, **port_fields):
+    conditions = {} if ready is None else {"conditions": {"ready": ready}}
+    return manifest(
+        "EndpointSlice",
+        of + suffix,
+        "discovery.k8s.io/v1",
+        {"labels": {"kubernetes.io/service-name": of}},
+        addressType="IPv4",
+        ports=[{"port": port, **port_fields}],
+        endpoints=[{"addresses": [address], **conditions} for address in addresses],
     )
 
 
 def service(name, addresses, port, **port_fields):
     """A Service with port 80, and its EndpointSlice."""
     return [
-        resource(
-            "v1", "Service", name, spec={"ports": [{"name": "web", "port": 80, "targetPort": port, **port_fields}]}
-        ),
-        resource(
-            "discovery.k8s.io/v1",
-            "EndpointSlice",
-            name,
-            {"labels": {"kubernetes.io/service-name": name}},
-            addressType="IPv4",
-            ports=[{"name": "web", "port": port, **port_fields}],
-            endpoints=[{"addresses": [address], "conditions": {"ready": True}} for address in addresses],
-        ),
+        manifest("Service", name, spec={"ports": [{"name": "web", "port": 80, "targetPort": port, **port_fields}]}),
+        endpoint_slice(name, addresses, port, ready=True, name="web", **port_fields),
     ]
+
+
+def external_name(name, target):
+    return manifest("Service", name, spec={"type": "ExternalName", "externalName": target})
 
 
 def ingress(
@@ -180,7 +204,7 @@ def ingress(
     ingress_class="nginx",
 ):
     """`annotations` are those of ingress-nginx, without their prefix."""
-    host = host or name
+    host = name if host is None else host
     target = {"service": {"name": backend, "port": {"number": port}}}
     spec = {
         "ingressClassName": ingress_class,
@@ -188,10 +212,19 @@ def ingress(
     }
     if tls:
         spec["tls"] = [{"hosts": [host], "secretName": "server"}]
-    return resource(
-        "networking.k8s.io/v1",
-        "Ingress",
-        name,
-        {"annotations": {NGINX + key: value for key, value in (annotations or {}).items()}},
-        spec=spec,
-    )
+    annotations = {NGINX + key: value for key, value in (annotations or {}).items()}
+    return manifest("Ingress", name, "networking.k8s.io/v1", {"annotations": annotations}, spec=spec)
+
+
+def gateway_object(kind, name, **spec):
+    return manifest(kind, name, "gateway.networking.k8s.io/v1", spec=spec)
+
+
+def gateway(name, *listeners, **spec):
+    named = [{"name": f"l{i}", "protocol": "HTTP", **listener} for i, listener in enumerate(listeners)]
+    return gateway_object("Gateway", name, gatewayClassName="skiff", listeners=named, **spec)
+
+
+def route(name, parent, backend, kind="HTTPRoute", filters=None, **spec):
+    rule = {"backendRefs": [{"name": backend, "port": 80}], **({"filters": filters} if filters else {})}
+    return gateway_object(kind, name, **{"parentRefs": [{"name": parent}], "rules": [rule], **spec})

@@ -55,15 +55,3 @@ def remote_node(name, address, **spec):
     """A Node without a machine."""
     status = {"addresses": [{"type": "InternalIP", "address": address}]}
     return manifest("Node", name, spec={"unschedulable": True, **spec}, status=status)
-
-
-def claim_and_pod(name, script="sleep 1000", metadata=None, **spec):
-    """A PersistentVolumeClaim with further fields, and a pod of the same name that mounts it at /v."""
-    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}, **spec}
-    claim = manifest("PersistentVolumeClaim", name, metadata=metadata, spec=spec)
-    return claim, pod_with_volume(name, script, persistentVolumeClaim={"claimName": name})
-
-
-def pod_with_volume(name, script="sleep 1000", **source):
-    mount = {"volumeMounts": [{"name": "v", "mountPath": "/v"}]}
-    return busybox_pod(name, script, mount, volumes=[{"name": "v", **source}])

@@ -1,17 +1,20 @@
 """Network namespaces that a test connects as it likes, and sockets inside them."""
 import contextlib
+import http.server
 import itertools
 import json
 import os
 import socket
+import socketserver
 import threading
 
 import sandbox
-from common import run, sh
+from common import run, sh, wait_for
 from manifests import PORT
 from slowdown import scaled
 
 NODE, EXTERNAL = "198.51.100.1", "198.51.100.2"
+CLUSTER_DNS = "10.43.0.10"
 DUAL_STACK = ["--cluster-cidr", "10.42.0.0/16,fd00:42::/56", "--service-cidr", "10.43.0.0/16,fd00:43::/112"]
 # Without an address of its own, a bridge takes its lowest port's. A new port can change that, and its neighbors then cannot reach
 # the bridge until their ARP entries expire.
@@ -50,6 +53,9 @@ class Network:
         with self.entered():
             return socket.socket(*arguments)
 
+    def udp(self):
+        return self.socket(socket.AF_INET, socket.SOCK_DGRAM)
+
     def serve(self, name):
         """Answers TCP and UDP on PORT with `name`."""
         stream, datagrams = (self.socket(socket.AF_INET6, kind) for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM))
@@ -72,7 +78,7 @@ class Network:
 
     def get(self, address, port=PORT, timeout=0.5):
         """Returns the name of the TCP server that answers, or None."""
-        with self.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as client:
+        with self.socket(family_of(address)) as client:
             client.settimeout(scaled(timeout))
             try:
                 client.connect((address, port))
@@ -81,9 +87,8 @@ class Network:
                 return None
 
     def resolves(self):
-        question = b"\0\1\1\0\0\1\0\0\0\0\0\0\x0akubernetes\7default\3svc\7cluster\5local\0\0\1\0\1"
-        with self.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
-            return exchange(client, ("10.43.0.10", 53), question) is not None
+        with self.udp() as client:
+            return exchange(client, (CLUSTER_DNS, 53), dns_query()) is not None
 
     def add_address(self, link, address):
         self.sh(f"ip addr add {address} dev {link} {'nodad' if ':' in address else ''}; ip link set {link} up")
@@ -108,9 +113,88 @@ def add_uplink():
     return external
 
 
-def exchange(client, address, data=b"?"):
+def add_local_addresses(*addresses):
+    run("ip", "-batch", "-", input="".join(f"address add {address} dev lo\n" for address in addresses))
+
+
+def override_file(path, text):
+    """Replaces a file such as /etc/hosts in the sandbox only. Returns a path through which it can be changed."""
+    file = sandbox.directory() / "file"
+    file.write_text(text)
+    sandbox.call("mount", file, path, None, sandbox.MS_BIND, None)
+    return file
+
+
+def dns_query(name="kubernetes.default.svc.cluster.local"):
+    labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
+    return b"\0\1\1\0\0\1\0\0\0\0\0\0" + labels + b"\0\0\1\0\1"
+
+
+def serve_http(address, port, handler, tls=None):
+    server = socketserver.ThreadingTCPServer((address, port), handler)  # HTTPServer would wait for a reverse DNS lookup
+    server.daemon_threads = True
+    server.socket.listen(100)
+    server.handle_error = lambda *_: None  # clients abort some requests
+    if tls:
+        server.socket = tls.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+
+
+def serve_json(address, port, respond, tls=None):
+    """Answers with respond(path, request body), or with 404 if that is None."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            response = respond(self.path, json.loads(self.rfile.read(int(self.headers["Content-Length"] or 0)) or "{}"))
+            body = json.dumps(response).encode()
+            self.send_response(404 if response is None else 200)
+            self.send_header("Content-Type", "application/json")
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+        do_POST = do_GET
+
+        def log_message(self, *_):
+            pass
+
+    serve_http(address, port, Handler, tls)
+
+
+@contextlib.contextmanager
+def traffic(send, expected=200, threads=1, pause=0.01):
+    """Repeats send() from before the block until after it, and fails on any unexpected result. Yields the list of results."""
+    results, stopped = [], threading.Event()
+
+    def repeat():
+        while not stopped.wait(pause):
+            try:
+                results.append(send())
+            except Exception as problem:
+                results.append(problem)
+
+    def wait_for_more():
+        count = len(results)
+        wait_for("further requests", lambda: len(results) > count + 10)
+
+    senders = [threading.Thread(target=repeat, daemon=True) for _ in range(threads)]
+    for sender in senders:
+        sender.start()
+    try:
+        wait_for_more()
+        yield results
+        wait_for_more()
+    finally:
+        stopped.set()
+        for sender in senders:
+            sender.join()
+    failed = [result for result in results if result != expected]
+    assert not failed, f"{len(failed)} of {len(results)} requests failed: {failed[:3]}"
+
+
+def exchange(client, address, data=b"?", timeout=0.3):
     """Returns the reply to a datagram, or None."""
-    client.settimeout(0.3)
+    client.settimeout(scaled(timeout))
     try:
         client.sendto(data, address)
         return client.recv(1000)
@@ -157,5 +241,3 @@ def transfers(space, pod):
 
 def mtu_of(pod):
     return json.loads(pod.sh("ip -j link show eth0"))[0]["mtu"]
-
-

@@ -2,131 +2,120 @@
 import json
 import os
 import pathlib
-import subprocess
-import sys
+
+import pytest
 
 import debian
-import harness
-from harness import check, wait_for
-from node_network import PORT, Namespace, Node, policy, sh
+from common import run, sh, wait_equal, wait_for
+from manifests import demo_pod, network_policy
+from networks import Network, add_uplink
+from nodes import Server
 
-PLUGINS = debian.ROOT / "usr/lib/cni"
-if not (PLUGINS / "tuning").exists():
-    harness.skip("needs containernetworking-plugins")
-harness.fetch_kubectl()
-harness.enter_namespace()
-debian.mount_over_host()  # keeps /etc/cni out of the host
-sh("rm -rf /etc/cni && mkdir -p /etc/cni/net.d")
-node = Node()
-BIN, CONFIGS = node.data / "bin", pathlib.Path("/etc/cni/net.d")
-OWN = CONFIGS / "10-skiff.conflist"
-node.flags += ["--cni-bin-dir", f"{BIN},{PLUGINS}"]
+PLUGINS, CONFIGS = debian.ROOT / "usr/lib/cni", pathlib.Path("/etc/cni/net.d")
+OWN, OTHER = CONFIGS / "10-skiff.conflist", CONFIGS / "05-other.conf"
 
 
-def chain(name, *plugins):
+@pytest.fixture(scope="module")
+def server():
+    if not (PLUGINS / "tuning").exists():
+        pytest.skip("needs containernetworking-plugins")
+    debian.mount_over_host()  # keeps /etc/cni out of the host
+    sh("rm -rf /etc/cni && mkdir -p /etc/cni/net.d")
+    add_uplink()
+    server = Server()
+    server.flags += ["--cni-bin-dir", f"{server.files}/bin,{PLUGINS}"]
+    return server.start_node()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def early(server):
+    """A pod from before the plugin's installation, which happens only once a pod mounts the directory."""
+    (early,) = server.run_pods(early="client")
+    assert not (server.files / "bin").exists() and not os.listdir(CONFIGS)
+    server.api.create(
+        demo_pod("installer", hostNetwork=True, volumes=[{"name": "cni", "hostPath": {"path": f"{CONFIGS}/"}}])
+    )
+    wait_for("the configuration", OWN.exists)
+    server.api.delete("pod", "installer")
+    OTHER.write_text('{"cniVersion": "1.0.0", "name": "other", "type": "bridge"}')
+    append_tuning(server, OWN, 501)
+    return early
+
+
+@pytest.fixture
+def in_front(server):
+    append_tuning(server, CONFIGS / "00-front.conflist", 502)
+    yield
+    (CONFIGS / "00-front.conflist").unlink()
+
+
+def append_tuning(server, path, value):
     config = json.loads(OWN.read_text())
-    config["plugins"] += plugins
-    (CONFIGS / name).write_text(json.dumps(config))
+    sysctl = {"net.core.somaxconn": str(value)}
+    config["plugins"].append({"type": "tuning", "sysctl": sysctl, "dataDir": str(server.files / "tuning")})
+    path.write_text(json.dumps(config))
 
 
-def tuning(value):
-    return {"type": "tuning", "sysctl": {"net.core.somaxconn": value}, "dataDir": str(node.data / "tuning")}
-
-
-def somaxconn(name):
-    return node.pods[name].sh("cat /proc/sys/net/core/somaxconn").strip()
+def somaxconn(pod):
+    return int(pod.sh("cat /proc/sys/net/core/somaxconn"))
 
 
 def veths():
     return sh("ip -o link show master skiff0").count("\n")
 
 
-def nothing_is_installed_until_a_pod_mounts_the_directory():
-    node.start()
-    node.run_pods(early="client")
-    assert not BIN.exists() and not list(CONFIGS.iterdir()), "the plugin is installed"
-    volumes = [{"name": "cni", "hostPath": {"path": f"{CONFIGS}/"}}]
-    spec = {"hostNetwork": True, "volumes": volumes}
-    node.kubectl("run", "installer", "--image=skiff/demo", "--overrides", json.dumps({"spec": spec}))
-    wait_for("the configuration", OWN.exists)
-    node.kubectl("delete", "pod", "installer", "--now")
+def test_appended_plugins_run(server, early):
+    (pod,) = server.run_pods(chained="web")
+    assert somaxconn(pod) == 501
+    assert OTHER.name in server.log()
+    wait_equal(lambda: early.get(pod.ip), "chained")
+    wait_for("DNS", pod.resolves)
 
 
-def appended_plugins_run():
-    (CONFIGS / "05-other.conf").write_text('{"cniVersion": "1.0.0", "name": "other", "type": "bridge"}')
-    chain(OWN.name, tuning("501"))
-    node.run_pods(chained="web")
-    assert somaxconn("chained") == "501"
-    assert "05-other.conf" in node.log_text(), "the ignored configuration is not logged"
-    wait_for("the pod", lambda: node.pods["early"].get(node.pods["chained"].ip) == "chained")
-    wait_for("DNS", node.pods["chained"].resolves)
+def test_a_configuration_in_front_wins_and_policies_apply(server, early, in_front):
+    server.api.create(network_policy("deny", "closed", policyTypes=["Ingress"]))
+    (pod,) = server.run_pods(front="closed")
+    assert somaxconn(pod) == 502
+    wait_equal(lambda: early.get(pod.ip), None)
+    assert Network().get(pod.ip, timeout=10) == "front"
 
 
-def a_configuration_in_front_wins_and_policies_apply():
-    chain("00-front.conflist", tuning("502"))
-    node.apply(policy("deny", "closed", policyTypes=["Ingress"]))
-    node.run_pods(front="closed")
-    assert somaxconn("front") == "502"
-    wait_for("the policy", lambda: node.pods["early"].get(node.pods["front"].ip) is None)
-    assert node.host.get(node.pods["front"].ip, timeout=10) == "front", "the node does not reach the pod"
-
-
-def a_restart_keeps_pods_and_configuration():
+def test_a_restart_keeps_pods_and_configuration(server, early, in_front):
     before = OWN.read_text()
-    node.stop()
-    node.start()
-    node.run_pods(later="web")
-    assert OWN.read_text() == before and somaxconn("later") == "502", OWN.read_text()
-    assert somaxconn("early") not in ("501", "502"), "the plugins ran for a pod that had its network"
-    assert node.pods["early"].get(node.pods["chained"].ip, timeout=10) == "chained", "the pods have lost their network"
-    node.kubectl("delete", "pods", "chained", "front", "later")
-    wait_for("the interfaces to go", lambda: veths() == 1 and not list((node.data / "cni").iterdir()))
+    (kept,) = server.run_pods(kept="web")
+    (later,) = server.restart().run_pods(later="web")
+    assert OWN.read_text() == before and somaxconn(later) == 502
+    assert somaxconn(early) not in (501, 502), "the plugins ran for a pod that had its network"
+    assert early.get(kept.ip, timeout=10) == "kept"
+    server.api.delete("pod", *server.api.names("pod", labelSelector="app!=client"))
+    wait_for("the interfaces to go", lambda: veths() == 1 and not os.listdir(server.data / "cni"))
 
 
-def another_runtime_can_call_the_plugin():
-    space = f"skiff-cni-{os.getpid()}"
+def test_another_runtime_can_call_the_plugin(server, early):
+    inside, before = Network.create(), veths()
     config = {"cniVersion": "0.4.0", "name": "skiff", **json.loads(OWN.read_text())["plugins"][0]}
 
     def call(command, interface="eth0"):
-        env = {
-            "CNI_COMMAND": command,
-            "CNI_CONTAINERID": "x1",
-            "CNI_NETNS": f"/run/netns/{space}",
-            "CNI_IFNAME": interface,
-        }
-        done = subprocess.run([BIN / "skiff"], input=json.dumps(config), env=env, capture_output=True, text=True)
+        env = {"CNI_COMMAND": command, "CNI_IFNAME": interface}
+        env.update(CNI_CONTAINERID="x1", CNI_NETNS=f"/run/netns/{inside.name}")
+        done = run(server.files / "bin/skiff", input=json.dumps(config), env=env, ok=False)
         return done.returncode, json.loads(done.stdout or "{}")
 
-    sh(f"ip netns add {space}")
-    try:
-        assert "1.0.0" in call("VERSION")[1]["supportedVersions"], str(call("VERSION"))
-        assert call("ADD", "net1")[1]["code"] == 4 and call("CHECK")[0] == 1, "a second interface is accepted"
-        code, result = call("ADD")
-        assert code == 0 and result["ips"][0]["version"] == "4" and result["cniVersion"] == "0.4.0", str(result)
-        inside = Namespace(f"/run/netns/{space}")
-        wait_for("a pod", lambda: inside.get(node.pods["early"].ip, PORT) == "early")
-        assert result["ips"][0]["address"] in inside.sh("ip addr show eth0"), str(result)
-        assert call("DEL", "net1")[0] == 0 and call("CHECK")[0] == 0, "deleting another interface detaches eth0"
-        assert call("DEL")[0] == 0 and call("DEL")[0] == 0 and veths() == 1, "DEL leaves the interface"
-        node.stop()
-        assert call("ADD")[1]["code"] == 11, str(call("ADD"))
-    finally:
-        sh(f"ip netns del {space}")
+    assert "1.0.0" in call("VERSION")[1]["supportedVersions"]
+    assert call("ADD", "net1")[1]["code"] == 4 and call("CHECK")[0] == 1, "a second interface is accepted"
+    code, result = call("ADD")
+    assert (code, result["ips"][0]["version"], result["cniVersion"]) == (0, "4", "0.4.0")
+    wait_equal(lambda: inside.get(early.ip), "early")
+    assert result["ips"][0]["address"] in inside.sh("ip addr show eth0")
+    assert call("DEL", "net1")[0] == call("CHECK")[0] == 0, "deleting another interface detaches eth0"
+    assert call("DEL")[0] == call("DEL")[0] == 0 and veths() == before
+    server.stop()
+    assert call("ADD")[1]["code"] == 11
+    server.start()
 
 
-def switching_to_another_network_removes_the_configuration():
-    node.flags += ["--pod-network", "cni"]
-    node.start()
+@pytest.mark.isolated
+def test_switching_to_another_network_removes_the_configuration(server, in_front):
+    server.restart("--pod-network", "cni")
     wait_for("the removal", lambda: not OWN.exists())
-    assert (CONFIGS / "05-other.conf").exists(), "another configuration is gone"
-
-
-steps = [
-    nothing_is_installed_until_a_pod_mounts_the_directory,
-    appended_plugins_run,
-    a_configuration_in_front_wins_and_policies_apply,
-    a_restart_keeps_pods_and_configuration,
-    another_runtime_can_call_the_plugin,
-    switching_to_another_network_removes_the_configuration,
-]
-sys.exit(harness.run_steps("cni_plugin", steps, node))
+    assert OTHER.exists()

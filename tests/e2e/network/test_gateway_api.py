@@ -1,113 +1,100 @@
 """Gateways keep their traffic apart, relay TLS, verify clients and backends, and their CRDs refuse invalid objects."""
 import contextlib
 import http.client
-import json
 import socket
 import ssl
-import subprocess
-import sys
 import time
 
-from harness import Cluster, busybox_pod, check, enter_namespace, fetch_kubectl, run_steps, wait_for
-from ingress_fixtures import Backend, client_context, ingress, issue, request, resource, secret, serve, service
+import pytest
 
-NODE, FIRST, SECOND = "192.0.2.2", "192.0.2.10", "192.0.2.11"
+from api import ApiError, tls_context
+from common import TIMEOUT, wait_equal, wait_for
+from ingress_fixtures import Backend, Certificate, gateway, gateway_object, ingress, request, route, secret, serve
+from ingress_fixtures import served_certificate, service, status
+from manifests import busybox_pod, manifest
+from networks import NODE, add_local_addresses, add_uplink
+from nodes import Server
+
+FIRST, SECOND = "192.0.2.10", "192.0.2.11"
 CA = [{"group": "", "kind": "ConfigMap", "name": "ca"}]
 TERMINATE = {"certificateRefs": [{"name": "server"}]}
 
-fetch_kubectl()
-enter_namespace()
-cluster = Cluster()
+
+@pytest.fixture(scope="module")
+def certificates():
+    root, other = Certificate("root", authority=True), Certificate("other-root", authority=True)
+    issued = {name: Certificate(name, root) for name in ("server", "backend", "client")}
+    return {"root": root, "other-root": other, "stranger": Certificate("stranger", other), **issued}
 
 
-def api(kind, name, namespace="default", **spec):
-    return resource("gateway.networking.k8s.io/v1", kind, name, {"namespace": namespace}, spec=spec)
+@pytest.fixture(scope="module")
+def server():
+    add_uplink()
+    add_local_addresses(FIRST, SECOND)
+    return Server().start_node()
 
 
-def gateway(name, *listeners, namespace="default", **spec):
-    named = [{"name": f"l{i}", **listener} for i, listener in enumerate(listeners)]
-    return api("Gateway", name, namespace, gatewayClassName="skiff", listeners=named, **spec)
-
-
-def route(name, parent, backend, kind="HTTPRoute", namespace="default", **spec):
-    rules = [{"backendRefs": [{"name": backend, "port": 80}]}]
-    return api(kind, name, namespace, parentRefs=[{"name": parent}], rules=rules, **spec)
-
-
-def set_ca(name):
-    cluster.apply(resource("v1", "ConfigMap", "ca", data={"ca.crt": (cluster.data / f"{name}.crt").read_text()}))
-
-
-def get(address, port, host, tls=None):
-    """The backend's description of the request, or else the status, which is 0 if the connection fails."""
-    with contextlib.closing(http.client.HTTPConnection(host, timeout=10)) as connection:
-        try:
-            connection.sock = socket.create_connection((address, port), 3)
-            connection.sock.settimeout(10)
-            if tls:
-                connection.sock = tls.wrap_socket(connection.sock, server_hostname=host)
-            connection.request("GET", "/")
-            response = connection.getresponse()
-            return json.load(response) if response.status == 200 else {"status": response.status}
-        except (OSError, http.client.HTTPException):
-            return {"status": 0}
-
-
-def start():
-    for command in (
-        "link add eth0 type veth peer name eth1",
-        "link set eth0 up",
-        "link set eth1 up",
-        f"address add {NODE}/24 dev eth0",
-        "route add default via 192.0.2.1",
-        f"address add {FIRST} dev lo",
-        f"address add {SECOND} dev lo",
-    ):
-        subprocess.run(["ip", *command.split()], check=True)
-    cluster.start()
-    for name in "root", "other-root":
-        issue(cluster.data, name, authority=True)
-    for name, issuer in ("server", "root"), ("backend", "root"), ("client", "root"), ("stranger", "other-root"):
-        issue(cluster.data, name, issuer)
-    backend = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    backend.load_cert_chain(cluster.data / "backend.crt", cluster.data / "backend.key")
-    backend.load_verify_locations(cluster.data / "root.crt")
-    backend.verify_mode = ssl.CERT_OPTIONAL
+@pytest.fixture(scope="module")
+def api(server, certificates):
+    """The namespace "default", whose backend is FIRST. Its Gateway "shop" serves all hosts on port 80."""
+    api = server.api
     serve(FIRST, 8080)
-    serve(SECOND, 8080)
-    serve(FIRST, 9443, backend)
-    wait_for("the GatewayClass", lambda: "TLSRoute" in cluster.kubectl("get", "gc", "-oyaml", ok=False).stdout)
-    for name in "server", "client":
-        cluster.apply(secret(name, {f"tls.{e}": (cluster.data / f"{name}.{e}").read_text() for e in ("crt", "key")}))
-    cluster.apply(*service("echo", [FIRST], 8080), *service("secure", [FIRST], 9443))
-    set_ca("root")
-
-
-def a_second_gateway_gets_its_own_address():
-    http_listener = {"port": 80, "protocol": "HTTP"}
-    cluster.apply(gateway("shop", http_listener), route("shop", "shop", "echo"))
-    cluster.kubectl("wait", "gateway/shop", "--for=condition=Programmed", "--timeout=60s")
-    cluster.kubectl("create", "namespace", "a")
-    cluster.kubectl("-n", "a", "create", "-f", "-", stdin="".join(map(json.dumps, service("echo", [SECOND], 8080))))
-    cluster.apply(
-        gateway("late", {**http_listener, "hostname": "shop"}, namespace="a"),
-        route("late", "late", "echo", namespace="a"),
+    serve(FIRST, 9443, certificates["backend"].server_context())
+    api.wait("gatewayclass", "skiff", lambda one: "TLSRoute" in str(one))
+    api.create(
+        *(secret(name, certificates[name].data) for name in ("server", "client")), ca("ca", certificates["root"])
     )
-    cluster.kubectl("-n", "a", "wait", "gateway/late", "--for=condition=Programmed", "--timeout=60s")
-    (address,) = [a["value"] for a in cluster.json("-n", "a", "get", "gateway/late")["status"]["addresses"]]
-    wait_for("the second Gateway", lambda: get(address, 80, "shop").get("address") == SECOND)
-    assert get(address, 80, "shop")["headers"]["x-forwarded-port"] == "80", "the listener's port"
-    assert get(NODE, 80, "shop").get("address") == FIRST, "the second Gateway has taken the first one's traffic"
-    cluster.import_busybox()
-    cluster.apply(busybox_pod("client"))
-    cluster.kubectl("wait", "pod/client", "--for=condition=Ready", "--timeout=60s")
-    wget = ["wget", "-qO-", "--header=Host: shop", "http://skiff-gateway-late.a.svc.cluster.local"]
-    wait_for("a pod's request", lambda: SECOND in cluster.kubectl("exec", "client", "--", *wget, ok=False).stdout)
-    cluster.kubectl("-n", "a", "patch", "gateway/late", "--type=merge", "-p", '{"spec": {"gatewayClassName": "x"}}')
-    wait_for("no Service", lambda: "skiff-gateway" not in cluster.kubectl("-n", "a", "get", "services").stdout)
+    api.create(*service("secure", [FIRST], 9443), *service("echo", [FIRST], 8080))
+    api.create(gateway("shop", {"port": 80}), route("shop", "shop", "echo"))
+    api.wait_condition("gateway", "shop", "Programmed")
+    wait_equal(lambda: status("shop"), 200)
+    return api
 
 
-def paths_keep_their_escapes():
+@pytest.fixture(scope="module")
+def other(api, certificates):
+    """A namespace whose backend is SECOND, and whose name sorts first."""
+    serve(SECOND, 8080)
+    other = api.create_namespace("a")
+    other.create(*service("echo", [SECOND], 8080), secret("server", certificates["stranger"].data, "a"))
+    return other
+
+
+@pytest.fixture(scope="module")
+def private(api, certificates):
+    """A Gateway for the host "private" that requires client certificates."""
+    validation = {"frontend": {"default": {"validation": {"caCertificateRefs": CA}}}}
+    listener = {"port": 443, "protocol": "HTTPS", "hostname": "private", "tls": TERMINATE}
+    api.create(gateway("private", listener, tls=validation), route("private", "private", "echo"))
+    wait_equal(lambda: status("private", tls=certificates["client"].client_context()), 200)
+    wait_equal(lambda: served_certificate("private"), certificates["server"].pem)
+
+
+def add_public_ingress(api):
+    api.apply(ingress("public", ingress_class="skiff"))
+    wait_equal(lambda: status("public", tls=tls_context()), 200)
+
+
+def ca(name, certificate):
+    return manifest("ConfigMap", name, data={"ca.crt": certificate.pem})
+
+
+def test_a_second_gateway_gets_its_own_address(api, other):
+    api.create(busybox_pod("client"))
+    other.create(gateway("late", {"port": 80, "hostname": "shop"}), route("late", "late", "echo"))
+    (address,) = [a["value"] for a in other.wait_condition("gateway", "late", "Programmed")["status"]["addresses"]]
+    api.wait_ready("client")
+    wait_equal(lambda: request("shop", to=(address, 80)).body["address"], SECOND)
+    assert request("shop", to=(address, 80)).body["headers"]["x-forwarded-port"] == "80"
+    assert request("shop", to=(NODE, 80)).body["address"] == FIRST
+    wget = "wget -qO- --header='Host: shop' http://skiff-gateway-late.a.svc.cluster.local"
+    wait_for("a pod's request", lambda: SECOND in api.sh("client", wget, ok=False))
+    other.patch("gateway", "late", {"spec": {"gatewayClassName": "x"}})
+    wait_equal(lambda: other.names("service"), ["echo"])
+
+
+@pytest.fixture(scope="module")
+def paths(api):
     def rule(path, kind="PathPrefix", **fields):
         return {"matches": [{"path": {"type": kind, "value": path}}], **fields}
 
@@ -125,24 +112,29 @@ def paths_keep_their_escapes():
         rule("/user/[0-9]+", "RegularExpression", **rewrite("/pattern")),
         rule("/user/1", "Exact", **rewrite("/exact")),
     ]
-    cluster.apply(api("HTTPRoute", "paths", parentRefs=[{"name": "shop"}], hostnames=["paths"], rules=rules))
-    wait_for("the route", lambda: request("paths", "/moved").status == 302)
-    for path, expected in {
+    api.create(gateway_object("HTTPRoute", "paths", parentRefs=[{"name": "shop"}], hostnames=["paths"], rules=rules))
+    wait_equal(lambda: status("paths", "/moved"), 302)
+
+
+@pytest.mark.parametrize(
+    "path, expected",
+    {
         "/caf%c3%a9/a%2Fb?c=%20": "/new%20name/a%2Fb?c=%20",
         "/moved/a%2Fb?c": "http://paths/new%20name/a%2Fb?c",
         "/secure/a%2Fb": "https://paths/secure/a%2Fb",
         "/user/12": "/pattern",
         "/user/1": "/exact",
         "/user/12/a": "/user/12/a",
-    }.items():
-        response = request("paths", path)
-        seen = response.headers["Location"] or response.body["target"]
-        assert seen == expected, f"{path} became {seen}"
+    }.items(),
+)
+def test_paths_keep_their_escapes(paths, path, expected):
+    response = request("paths", path)
+    assert (response.headers["Location"] or response.body["target"]) == expected
 
 
-def tls_routes_share_a_port_with_https():
-    tls = {"port": 8443, "protocol": "TLS"}
-    cluster.apply(
+def test_tls_routes_share_a_port_with_https(api, certificates):
+    tls, port = {"port": 8443, "protocol": "TLS"}, (NODE, 8443)
+    api.create(
         gateway(
             "tls",
             {**tls, "hostname": "backend", "tls": {"mode": "Passthrough"}},
@@ -153,14 +145,13 @@ def tls_routes_share_a_port_with_https():
         route("raw", "tls", "echo", "TLSRoute", hostnames=["a.raw"]),
         route("web", "tls", "echo"),
     )
-    verifying, any_server = ssl.create_default_context(cafile=cluster.data / "root.crt"), client_context()
-    verifying.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    wait_for("passthrough", lambda: get(NODE, 8443, "backend", verifying).get("tls"))
-    wait_for("HTTPS", lambda: "x-real-ip" in get(NODE, 8443, "web", any_server).get("headers", {}))
+    verifying, any_server = tls_context(certificates["root"].crt), tls_context()
+    wait_for("passthrough", lambda: request("backend", tls=verifying, to=port).body["tls"])
+    wait_for("HTTPS", lambda: "x-real-ip" in request("web", tls=any_server, to=port).body["headers"])
     any_server.set_alpn_protocols(["mqtt"])
-    seen = get(NODE, 8443, "a.raw", any_server)
-    assert seen.get("tls") is False and "x-real-ip" not in seen["headers"], f"termination: {seen}"
-    assert get(NODE, 8443, "b.raw", any_server) == {"status": 0}, "a name without a route"
+    seen = wait_for("termination", lambda: request("a.raw", tls=any_server, to=port).body)
+    assert seen["tls"] is False and "x-real-ip" not in seen["headers"]
+    assert status("b.raw", tls=any_server, to=port) == 0
 
     hello = ssl.MemoryBIO()
     with contextlib.suppress(ssl.SSLWantReadError):
@@ -172,172 +163,149 @@ def tls_routes_share_a_port_with_https():
         assert connection.recv(1) == b"\x16", "a ClientHello in several segments"
 
 
-def client_certificates_are_verified():
-    validation = {"frontend": {"default": {"validation": {"caCertificateRefs": CA}}}}
-    listener = {"port": 443, "protocol": "HTTPS", "hostname": "private", "tls": TERMINATE}
-    cluster.apply(gateway("private", listener, tls=validation), route("private", "private", "echo"))
-
-    def status(name, **more):
-        return request("private", tls=client_context(cluster.data, name), **more).status
-
-    wait_for("a valid certificate", lambda: status("client") == 200)
-    assert status(None) == status("stranger") == 0, "a client without a valid certificate was served"
-    cluster.apply(ingress("public", ingress_class="skiff"))
-    wait_for("an Ingress on the same port", lambda: request("public", tls=client_context()).status == 200)
-    assert status(None) == status("stranger") == status(None, sni="192.0.2.2") == 403, "beside an Ingress"
-    assert status(None, sni="public") == 421, "a connection that was made for another host"
+@pytest.mark.isolated
+def test_client_certificates_are_verified_with_and_without_an_ingress_on_the_port(api, private, certificates):
+    nobody, stranger = tls_context(), certificates["stranger"].client_context()
+    assert status("private", tls=nobody) == status("private", tls=stranger) == 0
+    add_public_ingress(api)
+    assert status("private", tls=nobody) == status("private", tls=stranger) == 403
+    assert status("private", tls=nobody, sni=NODE) == 403
+    assert status("private", tls=nobody, sni="public") == 421
 
 
-def wait_for_event(namespace, name, reason):
-    selector = f"--field-selector=reason={reason},involvedObject.name={name}"
-    wait_for(f"{reason} for {name}", lambda: cluster.json("-n", namespace, "get", "events", selector)["items"])
+def login_backend(host):
+    return request(host, "/login").body["address"]
 
 
-def another_namespace_gets_no_host():
-    def intruder(name, host, annotations=None):
-        out = ingress(name, {"ssl-redirect": "false", **(annotations or {})}, host, "/login", tls=True)
-        out["spec"]["rules"].append({**out["spec"]["rules"][0], "host": f"{name}-{host}"})
-        out["metadata"]["namespace"] = "a"
-        out["metadata"]["annotations"]["skiff.io/hosts-added"] = f"{host}=2000-01-01T00:00:00Z"
-        cluster.apply(out)
-        wait_for(name, lambda: request(f"{name}-{host}", "/login").body["address"] != FIRST)
+def intrude(other, name, host, annotations=None):
+    """Claims /login of the host. A second host shows when the proxy has the Ingress."""
+    one = ingress(name, {"ssl-redirect": "false", **(annotations or {})}, host, "/login", tls=True)
+    one["spec"]["rules"].append({**one["spec"]["rules"][0], "host": f"{name}-{host}"})
+    one["metadata"]["annotations"]["skiff.io/hosts-added"] = f"{host}=2000-01-01T00:00:00Z"
+    other.apply(one)
+    wait_for(name, lambda: login_backend(f"{name}-{host}") != FIRST)
 
-    def certificate(host):
-        with client_context().wrap_socket(socket.create_connection((NODE, 443), 10), server_hostname=host) as tls:
-            return tls.getpeercert(True)
 
-    original, default = certificate("private"), certificate("unused")
-    cluster.apply(
-        secret("server", {f"tls.{e}": (cluster.data / f"stranger.{e}").read_text() for e in ("crt", "key")}, "a")
-    )
-    intruder("old", "unused")
-    wait_for("its certificate", lambda: certificate("unused") != default)
-    intruder("new", "private")
-    assert request("private", "/login", tls=client_context()).status == 403, "no client certificate is needed"
-    assert request("private", "/login").body["address"] != SECOND, "over HTTP"
-    assert certificate("private") == original, "the Gateway's certificate was replaced"
-    cluster.kubectl("-n", "a", "create", "ingress", "dormant", "--class=other", "--rule=later/login=echo:80")
-    cluster.apply(ingress("later", path="/login"), ingress("shared"))
-    intruder("guest", "shared")
-    assert request("shared", "/login").body["address"] == SECOND, "a path is added to the host of an Ingress"
-    intruder("dormant", "later")
-    intruder("old", "later")
-    assert request("later", "/login").body["address"] == FIRST, "an older Ingress has taken a path"
-    intruder("snippet", "later", {"server-snippet": "deny all;"})
-    intruder("routed", "paths")
-    for host in "later", "paths":
-        assert request(host, "/login").body["address"] == FIRST, f"{host} is taken or refused"
+def test_another_namespace_gets_no_host_of_a_gateway(api, other, private, paths, certificates):
+    add_public_ingress(api)
+    intrude(other, "harmless", "unused")
+    wait_equal(lambda: served_certificate("unused", NODE), certificates["stranger"].pem)
+    intrude(other, "new", "private")
+    assert status("private", "/login", tls=tls_context()) == 403
+    assert login_backend("private") != SECOND
+    assert served_certificate("private", NODE) == certificates["server"].pem
+    intrude(other, "routed", "paths")
+    assert login_backend("paths") == FIRST
     for name in "new", "routed":
-        wait_for_event("a", name, "HostConflict")
+        other.wait_event(name, "HostConflict")
 
 
-def upgrades_carry_no_unchecked_requests():
-    def upgrade(protocol, path="/"):
-        return request("public", path, {"Connection": "Upgrade", "Upgrade": protocol})
+def test_another_namespace_adds_paths_to_the_host_of_an_ingress_but_takes_none(api, other):
+    intrude(other, "old", "elsewhere")
+    other.apply(ingress("dormant", None, "later", "/login", "Exact", ingress_class="other"))
+    api.create(ingress("later", path="/login"), ingress("shared"))
+    intrude(other, "guest", "shared")
+    wait_equal(lambda: login_backend("shared"), SECOND)
+    intrude(other, "dormant", "later")
+    intrude(other, "old", "later")
+    assert login_backend("later") == FIRST
+    intrude(other, "snippet", "later", {"server-snippet": "deny all;"})
+    assert login_backend("later") == FIRST
 
-    for protocol in "h2c", "websocket, H2C", "HTTP/2.0", "TLS/1.2", "websocket":
-        assert ("upgrade" in upgrade(protocol).body["headers"]) == (protocol == "websocket"), protocol
-        assert upgrade(protocol, "/switch").status == 502, f"the backend has switched from {protocol} to h2c"
+
+@pytest.mark.parametrize("protocol", ["h2c", "websocket, H2C", "HTTP/2.0", "TLS/1.2", "websocket"])
+def test_upgrades_carry_no_unchecked_requests(api, protocol):
+    add_public_ingress(api)
+    headers = {"Connection": "Upgrade", "Upgrade": protocol}
+    assert ("upgrade" in request("public", "/", headers).body["headers"]) == (protocol == "websocket")
+    assert status("public", "/switch", headers) == 502, "the backend has switched to h2c"
 
 
-def an_ingress_that_does_not_fit_is_refused():
+def test_an_ingress_that_does_not_fit_is_refused(api):
+    add_public_ingress(api)
     large = ingress("large", {"allowlist-source-range": "203.0.113.0/24"}, "public", "/admin")
     large["spec"]["rules"] += ingress("large", path="/" + "a" * 1_100_000)["spec"]["rules"]
-    cluster.kubectl("create", "-f", "-", stdin=json.dumps(large))
-    wait_for("the refusal", lambda: request("public", "/admin").status == 403)
-    wait_for_event("default", "large", "TrafficRefused")
-    cluster.kubectl("delete", "ingress", "large")
-    wait_for("the other Ingress", lambda: request("public").status == 200)
+    api.create(large)
+    wait_equal(lambda: status("public", "/admin"), 403)
+    api.wait_event("large", "TrafficRefused")
+    api.delete("ingress", "large")
+    wait_equal(lambda: status("public"), 200)
 
 
-def backends_are_verified():
+def test_backends_are_verified(api, certificates):
     def policy(hostname):
         target = {"group": "", "kind": "Service", "name": "secure"}
-        validation = {"hostname": hostname, "caCertificateRefs": CA}
-        cluster.apply(api("BackendTLSPolicy", "secure", targetRefs=[target], validation=validation))
+        validation = {"hostname": hostname, "caCertificateRefs": [{**CA[0], "name": "backends"}]}
+        return gateway_object("BackendTLSPolicy", "secure", targetRefs=[target], validation=validation)
 
-    policy("backend")
-    identity = {"backend": {"clientCertificateRef": {"name": "client"}}}
-    cluster.apply(gateway("b", {"port": 81, "protocol": "HTTP"}, tls=identity), route("b", "b", "secure"))
-    wait_for("mutual TLS", lambda: get(NODE, 81, "b").get("certificate"))
-    set_ca("other-root")
-    wait_for("an untrusted backend", lambda: get(NODE, 81, "b") == {"status": 503})
-    cluster.kubectl("delete", "configmap/ca")
-    wait_for("no CA", lambda: get(NODE, 81, "b") == {"status": 500})
-    wait_for("the status", lambda: "NoValidCACertificate" in str(cluster.json("get", "btlspolicy/secure")))
-    policy("another")
-    set_ca("root")
-    wait_for("a backend with another name", lambda: get(NODE, 81, "b") == {"status": 503})
+    identity, port = {"backend": {"clientCertificateRef": {"name": "client"}}}, (NODE, 81)
+    api.apply(policy("backend"), ca("backends", certificates["root"]))
+    api.create(gateway("b", {"port": 81}, tls=identity), route("b", "b", "secure"))
+    wait_for("mutual TLS", lambda: request("b", to=port).body["certificate"])
+    api.apply(ca("backends", certificates["other-root"]))
+    wait_equal(lambda: status("b", to=port), 503)
+    api.delete("configmap", "backends")
+    wait_equal(lambda: status("b", to=port), 500)
+    api.wait("btlspolicy", "secure", lambda one: "NoValidCACertificate" in str(one))
+    api.apply(policy("another"), ca("backends", certificates["root"]))
+    wait_equal(lambda: status("b", to=port), 503)
+    api.delete("btlspolicy", "secure")
 
 
-def a_closing_port_does_not_delay_configuration():
-    cluster.apply(gateway("moving", {"port": 8301, "protocol": "HTTP"}), route("moving", "moving", "echo"))
-    wait_for("the first port", lambda: get(NODE, 8301, "moving").get("address"))
-    with contextlib.closing(http.client.HTTPConnection(NODE, 8301, timeout=60)) as held:
+def test_a_closing_port_does_not_delay_configuration(api):
+    api.apply(gateway("moving", {"port": 8301}), route("moving", "moving", "echo"))
+    wait_equal(lambda: status("moving", to=(NODE, 8301)), 200)
+    with contextlib.closing(http.client.HTTPConnection(NODE, 8301, timeout=TIMEOUT)) as held:
         held.request("GET", "/hold")
-        assert Backend.holding.wait(30), "the request did not reach the backend"
-        cluster.apply(gateway("moving", {"port": 8302, "protocol": "HTTP"}))
-        wait_for("the second port", lambda: get(NODE, 8302, "moving").get("address"))
+        assert Backend.holding.wait(TIMEOUT)
+        api.apply(gateway("moving", {"port": 8302}))
+        wait_equal(lambda: status("moving", to=(NODE, 8302)), 200, seconds=30)  # the backend holds for 60 s
         Backend.release.set()
-        assert held.getresponse().status == 200, "the request on the closed port failed"
+        assert held.getresponse().status == 200
 
 
-def invalid_objects_are_refused():
-    def rule(kind="HTTPRoute", **fields):
-        return api(kind, "x", rules=[fields])
-
-    headers = {"type": "RequestHeaderModifier", "requestHeaderModifier": {}}
-    rewrite = {"type": "URLRewrite", "urlRewrite": {"path": {"type": "ReplacePrefixMatch", "replacePrefixMatch": "/"}}}
-    plain = {"port": 80, "protocol": "HTTP"}
-    cases = [
-        (rule(backendRefs=[{"name": "a"}]), "needs a port"),
-        (rule(filters=[{"type": "CORS"}]), "settings for its type"),
-        (rule("GRPCRoute", filters=[headers, headers]), "cannot be repeated"),
-        (rule(filters=[rewrite], matches=[{"path": {"type": "Exact"}}]), "exactly one match"),
-        (rule(matches=[{"path": {"value": "/a/../b"}}]), "encoded slash"),
-        (rule(matches=[{"path": {"value": "/a b"}}]), "characters of a URL"),
-        (rule(matches=[{"headers": [{"name": "a/b", "value": "c"}]}]), "should match"),
-        (rule(timeouts={"request": "1s", "backendRequest": "2s"}), "cannot be longer"),
-        (api("HTTPRoute", "x", rules=[{"matches": [{}] * 43}] * 3), "at most 128"),
-        (api("HTTPRoute", "x", parentRefs=[{"name": "a"}, {"name": "a", "sectionName": "b"}]), "same parent"),
-        (route("x", "a", "b", "TLSRoute", hostnames=["192.0.2.1"]), "cannot be an IP address"),
-        (gateway("x", plain, plain), "must differ"),
-        (gateway("x", {"port": 443, "protocol": "HTTPS", "tls": {"mode": "Passthrough"}}), "mode Terminate"),
-        (gateway("x", plain, addresses=[{"value": "1.2.3"}]), "spec.addresses"),
-    ]
-    documents = "".join(json.dumps({**o, "metadata": {"name": f"case-{i}"}}) for i, (o, _) in enumerate(cases))
-    errors = cluster.kubectl("create", "--dry-run=server", "-f", "-", stdin=documents, ok=False).stderr
-    for i, (_, message) in enumerate(cases):
-        error = errors.partition(f'"case-{i}" is invalid')[2].partition('"case-')[0]
-        assert message in error, f"case {i} lacks '{message}': {error}"
-    source = {"group": "", "kind": "Pod", "namespace": "a"}
-    cluster.apply(api("ReferenceGrant", "v1", **{"from": [source], "to": [{"group": "", "kind": "Secret"}]}))
+def with_rule(kind="HTTPRoute", **fields):
+    return gateway_object(kind, "x", rules=[fields])
 
 
-def ingresses_are_served_without_a_gateway_kind():
-    crd = cluster.json("get", "crd", "referencegrants.gateway.networking.k8s.io")
+HEADERS = {"type": "RequestHeaderModifier", "requestHeaderModifier": {}}
+REWRITE = {"type": "URLRewrite", "urlRewrite": {"path": {"type": "ReplacePrefixMatch", "replacePrefixMatch": "/"}}}
+INVALID = {
+    "needs a port": with_rule(backendRefs=[{"name": "a"}]),
+    "settings for its type": with_rule(filters=[{"type": "CORS"}]),
+    "cannot be repeated": with_rule("GRPCRoute", filters=[HEADERS, HEADERS]),
+    "exactly one match": with_rule(filters=[REWRITE], matches=[{"path": {"type": "Exact"}}]),
+    "encoded slash": with_rule(matches=[{"path": {"value": "/a/../b"}}]),
+    "characters of a URL": with_rule(matches=[{"path": {"value": "/a b"}}]),
+    "should match": with_rule(matches=[{"headers": [{"name": "a/b", "value": "c"}]}]),
+    "cannot be longer": with_rule(timeouts={"request": "1s", "backendRequest": "2s"}),
+    "at most 128": gateway_object("HTTPRoute", "x", rules=[{"matches": [{}] * 43}] * 3),
+    "same parent": gateway_object("HTTPRoute", "x", parentRefs=[{"name": "a"}, {"name": "a", "sectionName": "b"}]),
+    "cannot be an IP address": route("x", "a", "b", "TLSRoute", hostnames=["192.0.2.1"]),
+    "must differ": gateway("x", {"port": 80}, {"port": 80}),
+    "mode Terminate": gateway("x", {"port": 443, "protocol": "HTTPS", "tls": {"mode": "Passthrough"}}),
+    "spec.addresses": gateway("x", {"port": 80}, addresses=[{"value": "1.2.3"}]),
+}
+
+
+@pytest.mark.parametrize("message", INVALID)
+def test_invalid_objects_are_refused(api, message):
+    with pytest.raises(ApiError, match=f'"x" is invalid.*{message}'):
+        api.create(INVALID[message], dryRun="All")
+
+
+@pytest.mark.isolated
+def test_ingresses_are_served_without_a_gateway_kind(server, api, other, private):
+    grant = {"from": [{"group": "", "kind": "Pod", "namespace": "a"}], "to": [{"group": "", "kind": "Secret"}]}
+    api.create(gateway_object("ReferenceGrant", "v1", **grant))
+    add_public_ingress(api)
+    intrude(other, "new", "private")
+    other.wait_event("new", "HostConflict")
+    crd = api.get("crd", "referencegrants.gateway.networking.k8s.io")
     crd["metadata"]["annotations"]["api-approved.kubernetes.io"] = "https://example.com/pull/1"  # not updated
     for version in crd["spec"]["versions"]:
         version["served"] = False
-    cluster.kubectl("replace", "-f", "-", stdin=json.dumps(crd))
-    cluster.stop()
-    cluster.start()
-    wait_for("the Ingress", lambda: request("public").status == 200)
-    assert request("private", "/login").status == 404, "an Ingress serves the host of a Gateway"
-
-
-steps = [
-    start,
-    a_second_gateway_gets_its_own_address,
-    paths_keep_their_escapes,
-    tls_routes_share_a_port_with_https,
-    client_certificates_are_verified,
-    another_namespace_gets_no_host,
-    upgrades_carry_no_unchecked_requests,
-    an_ingress_that_does_not_fit_is_refused,
-    backends_are_verified,
-    a_closing_port_does_not_delay_configuration,
-    invalid_objects_are_refused,
-    ingresses_are_served_without_a_gateway_kind,
-]
-sys.exit(run_steps("gateway_api", steps, cluster))
+    api.replace(crd)
+    server.restart()
+    wait_equal(lambda: status("public"), 200)
+    assert status("private", "/login") == 404, "an Ingress serves the host of a Gateway"

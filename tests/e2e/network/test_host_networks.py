@@ -1,49 +1,70 @@
 """A node beside the host's own networks and DNS server."""
-import json
+import contextlib
 import os
 import re
 import socket
 import subprocess
-import sys
+
+import pytest
 
 import debian
-import harness
-from harness import check, wait_for
-from image_lab import Testbeds
-from node_network import DUAL_STACK, EXTERNAL, IMAGE, NODE, Node, exchange, policy, service, sh
+from common import sh, wait_equal, wait_for
+from ingress_fixtures import create_with_warnings
+from manifests import BUSYBOX, manifest, network_policy, service
+from networks import CLUSTER_DNS, DUAL_STACK, EXTERNAL, NODE, Network, add_uplink, dns_query, exchange, family_of
+from networks import override_file
+from nodes import Server
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-sh("ip link add docker0 type bridge && ip addr add 172.17.0.1/16 dev docker0 && ip link set docker0 up")
-node = Node(DUAL_STACK)
-QUESTION = b"\0\1\1\0\0\1\0\0\0\0\0\0\x0akubernetes\7default\3svc\7cluster\5local\0\0\1\0\1"
-RESOLV_CONF = node.data / "resolv.conf"
+QUESTION = dns_query()
 CLUSTER_ANSWER, HOST_ANSWER = "10.43.0.1", "192.0.2.99"
 
 
-class Dnsmasq:
-    process = None
-
-    def start(self, space=node.host, address=NODE):
-        with space.entered():
-            self.process = subprocess.Popen(
-                ["dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--no-resolv", f"--address=/#/{HOST_ANSWER}"],
-                stderr=subprocess.DEVNULL,
-            )
-        wait_for("dnsmasq", lambda: answers(node.host, address) == {HOST_ANSWER})
-
-    def remove(self):
-        if self.process:
-            self.process.kill()
-            self.process.wait()
+@pytest.fixture(scope="module")
+def host():
+    return Network()
 
 
-dnsmasq = Dnsmasq()
+@pytest.fixture(scope="module")
+def external():
+    sh("ip link add docker0 up type bridge && ip addr add 172.17.0.1/16 dev docker0")
+    return add_uplink()
+
+
+@pytest.fixture(scope="module")
+def resolv_conf():
+    return override_file("/etc/resolv.conf", "")
+
+
+@pytest.fixture(scope="module")
+def server(host, external, resolv_conf):
+    """It starts without a default route, and while dnsmasq has port 53."""
+    sh("ip route del default")
+    sh("ip link add later type veth peer name managed && sysctl -w net.ipv6.conf.managed.accept_ra=0")
+    with dnsmasq(host, NODE):
+        server = Server(*DUAL_STACK, name="node").start_node()
+        wait_for_cluster_dns(host)
+    return server
+
+
+@pytest.fixture(scope="module")
+def pod(server):
+    return server.run_pods(open="open")[0]
+
+
+@contextlib.contextmanager
+def dnsmasq(space, address):
+    with space.entered():
+        flags = "--no-daemon", "--conf-file=/dev/null", "--no-resolv", f"--address=/#/{HOST_ANSWER}"
+        process = subprocess.Popen(["dnsmasq", *flags])
+    wait_equal(lambda: answers(space, address), {HOST_ANSWER})
+    yield
+    process.kill()
+    process.wait()
 
 
 def answers(space, server):
     """The addresses that `server` returns over UDP and TCP; None for no answer."""
-    family = socket.AF_INET6 if ":" in server else socket.AF_INET
+    family = family_of(server)
     with space.socket(family, socket.SOCK_DGRAM) as datagrams, space.socket(family) as stream:
         datagrams.connect((server, 53))  # accepts replies only from that port
         replies = [exchange(datagrams, (server, 53), QUESTION)]
@@ -57,181 +78,141 @@ def answers(space, server):
     return {socket.inet_ntoa(reply[-4:]) if reply else None for reply in replies}
 
 
-def cluster_dns_works(space):
-    return all(answers(space, server) == {CLUSTER_ANSWER} for server in ("10.43.0.10", "fd00:43::a"))
+def wait_for_cluster_dns(space):
+    wait_equal(lambda: answers(space, CLUSTER_DNS) | answers(space, "fd00:43::a"), {CLUSTER_ANSWER})
 
 
-def status():
-    return node.skiff_command("status", "--data-dir", str(node.data)).stdout
+def wait_for_outside_names(pod):
+    def resolves():
+        with pod.udp() as client:
+            reply = exchange(client, (CLUSTER_DNS, 53), dns_query(os.urandom(4).hex() + ".test"))
+        return reply and reply.endswith(socket.inet_aton(HOST_ANSWER))
+
+    wait_for("an outside name", resolves)
 
 
-def a_new_cluster_refuses_the_network_of_the_host():
-    for address, flag in (("10.42.0.7/24", "--cluster-cidr"), ("10.43.200.7/16", "--service-cidr")):
-        sh(f"ip addr add {address} dev uplink")
-        try:
-            done = node.skiff_command("server", "--data-dir", str(node.data / "refused"), ok=False, timeout=20)
-        finally:
-            sh(f"ip addr del {address} dev uplink")
-        assert done.returncode == 1 and flag in done.stderr and f"{address} on uplink" in done.stderr, done.stderr
+@pytest.mark.isolated
+@pytest.mark.parametrize("address, flag", [("10.42.0.7/24", "--cluster-cidr"), ("10.43.200.7/16", "--service-cidr")])
+def test_a_new_cluster_refuses_the_network_of_the_host(external, address, flag):
+    sh(f"ip addr add {address} dev uplink")
+    error = Server().refused()
+    assert flag in error and f"{address} on uplink" in error
 
 
-def the_node_ip_is_not_that_of_dockers_bridge():
-    sh("ip route del default")
-    sh("ip link add later type veth peer name managed && sysctl -w net.ipv6.conf.managed.accept_ra=0")
-    sh(f"touch {RESOLV_CONF} && mount --bind {RESOLV_CONF} /etc/resolv.conf")  # in the test's mount namespace
-    dnsmasq.start()
-    node.start()
-    wait_for("the Node", lambda: node.json("get", "nodes")["items"])
-    address = node.json("get", "node", "node")["status"]["addresses"][0]["address"]
-    assert address == NODE
+def test_the_node_ip_is_not_that_of_dockers_bridge(server):
+    assert server.api.get("node", "node")["status"]["addresses"][0]["address"] == NODE
 
 
-def cluster_dns_works_beside_dnsmasq():
-    node.run_pods(open="open", allowed="allowed", denied="denied")
-    node.apply(
-        policy(
-            "allowed",
-            "allowed",
-            policyTypes=["Egress"],
-            egress=[{"ports": [{"port": 53, "protocol": p} for p in ("UDP", "TCP")]}],
-        ),
-        policy("denied", "denied", policyTypes=["Egress"]),
-    )
-    wait_for("the policy", lambda: answers(node.pods["denied"], "10.43.0.10") == {None})
-    for space in (node.pods["open"], node.pods["allowed"], node.host):
-        wait_for("cluster DNS", lambda: cluster_dns_works(space))
-    wait_for("dnsmasq beside cluster DNS", lambda: answers(node.external, NODE) == {HOST_ANSWER})
-    assert "udp dport set 753" in sh("nft list ruleset") and "externally" not in node.log_text(), "the rules are unreadable or unstable"
-    sh("nft flush ruleset")
-    wait_for("cluster DNS after a flush", lambda: cluster_dns_works(node.pods["open"]))
+def test_cluster_dns_works_beside_dnsmasq(server, pod, host, external):
+    to_dns = [{"ports": [{"port": 53, "protocol": protocol} for protocol in ("UDP", "TCP")]}]
+    with dnsmasq(host, NODE):
+        allowed, denied = server.run_pods(allowed="allowed", denied="denied")
+        server.api.create(network_policy("allowed", "allowed", policyTypes=["Egress"], egress=to_dns))
+        server.api.create(network_policy("denied", "denied", policyTypes=["Egress"]))
+        wait_equal(lambda: answers(denied, CLUSTER_DNS), {None})
+        for space in pod, allowed, host:
+            wait_for_cluster_dns(space)
+        wait_equal(lambda: answers(external, NODE), {HOST_ANSWER})
+        assert "udp dport set 753" in sh("nft list ruleset")
+        assert "externally" not in server.log(), "the rules are unstable"
+        sh("nft flush ruleset")
+        wait_for_cluster_dns(pod)
 
 
-def resolves_outside_names():
-    with node.pods["open"].socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
-        reply = exchange(
-            client, ("10.43.0.10", 53), QUESTION[:12] + b"\x08" + os.urandom(4).hex().encode() + b"\4test\0\0\1\0\1"
-        )
-    return reply and reply.endswith(socket.inet_aton(HOST_ANSWER))
+def test_an_empty_resolv_conf_means_the_host_itself(pod, host, resolv_conf):
+    resolv_conf.write_text("")
+    with dnsmasq(host, NODE):
+        wait_for_outside_names(pod)
 
 
-def an_empty_resolv_conf_means_the_host_itself():
-    wait_for("an outside name", resolves_outside_names)
+def test_a_link_local_nameserver_is_used(pod, external, resolv_conf):
+    external.sh("ip addr add fe80::53/64 dev eth0 nodad")
+    resolv_conf.write_text("nameserver fe80::53%uplink\n")
+    with dnsmasq(external, EXTERNAL):
+        wait_for_outside_names(pod)
+    external.sh("ip addr del fe80::53/64 dev eth0")
 
 
-def a_link_local_nameserver():
-    dnsmasq.remove()
-    node.external.sh("ip addr add fe80::53/64 dev eth0 nodad")
-    dnsmasq.start(node.external, EXTERNAL)
-    RESOLV_CONF.write_text("nameserver fe80::53%uplink\n")
-    wait_for("an outside name", resolves_outside_names)
-
-
-def the_first_nameserver_is_silent():
-    node.external.sh("ip addr del fe80::53/64 dev eth0")
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as silent:
+def test_a_silent_first_nameserver_is_passed_over(pod, host, external, resolv_conf):
+    with host.udp() as silent, dnsmasq(external, EXTERNAL):
         silent.bind((NODE, 53))
-        RESOLV_CONF.write_text(f"nameserver {NODE}\nnameserver {EXTERNAL}\n")
-        wait_for("an outside name", resolves_outside_names)
+        resolv_conf.write_text(f"nameserver {NODE}\nnameserver {EXTERNAL}\n")
+        wait_for_outside_names(pod)
 
 
-def load_balancers_on_port_53():
-    ports = {name: {"port": 53, "protocol": name.upper()} for name in ("tcp", "udp")}
-    node.apply(*(service(name, "open", [port], type="LoadBalancer") for name, port in ports.items()))
-    wait_for("TCP", lambda: node.external.get(NODE, 53) == "open")
-    with node.external.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
-        wait_for("UDP", lambda: exchange(client, (NODE, 53)) == b"open")
-    wait_for("cluster DNS", lambda: cluster_dns_works(node.pods["open"]))
-    node.kubectl("delete", "services", *ports)
+def test_load_balancers_can_use_port_53(server, pod, external):
+    for name in "tcp", "udp":
+        server.api.create(service(name, "open", [{"port": 53, "protocol": name.upper()}], type="LoadBalancer"))
+    wait_equal(lambda: external.get(NODE, 53), "open")
+    with external.udp() as client:
+        wait_equal(lambda: exchange(client, (NODE, 53)), b"open")
+    wait_for_cluster_dns(pod)
+    server.api.delete("service", "tcp", "udp")
 
 
-def pods_get_only_nameservers_that_they_can_reach():
-    for name, servers, host_network, expected in (
-        ("stub", "127.0.0.1 fe80::53%uplink", False, "10.43.0.10 fd00:43::a"),
-        ("mixed", "::1 192.0.2.53", False, "192.0.2.53"),
-        ("host", "127.0.0.1", True, "127.0.0.1"),
-    ):
-        RESOLV_CONF.write_text("".join(f"nameserver {server}\n" for server in servers.split()))
-        node.apply(
-            harness.busybox_pod(
-                name,
-                "cat /etc/resolv.conf",
-                {"image": IMAGE},
-                dnsPolicy="Default",
-                hostNetwork=host_network,
-                restartPolicy="Never",
-            )
-        )
-        text = wait_for("the log", lambda: node.kubectl("logs", name, ok=False).stdout, 60)
-        assert text.replace("nameserver", "").split() == expected.split(), text
+@pytest.mark.parametrize(
+    "servers, host_network, expected",
+    [
+        ("127.0.0.1 fe80::53%uplink", False, "10.43.0.10 fd00:43::a"),
+        ("::1 192.0.2.53", False, "192.0.2.53"),
+        ("127.0.0.1", True, "127.0.0.1"),
+    ],
+)
+def test_pods_get_only_nameservers_that_they_can_reach(server, resolv_conf, servers, host_network, expected):
+    resolv_conf.write_text("".join(f"nameserver {address}\n" for address in servers.split()))
+    text = server.run_script(
+        BUSYBOX, "cat /etc/resolv.conf", spec={"dnsPolicy": "Default", "hostNetwork": host_network}
+    )
+    assert text.replace("nameserver ", "") == expected
 
 
-def links_still_accept_router_advertisements():
-    values = sh(
-        "sysctl -n net.ipv6.conf.later.accept_ra net.ipv6.conf.managed.accept_ra net.ipv6.conf.skiff0.accept_ra"
-    ).split()
-    assert values == ["2", "0", "0"]
+def test_links_still_accept_router_advertisements(pod):
+    assert [int(sh(f"sysctl -n net.ipv6.conf.{link}.accept_ra")) for link in ("later", "managed", "skiff0")] == [
+        2,
+        0,
+        0,
+    ]
 
 
-def dnsmasq_starts_after_skiff():
-    dnsmasq.remove()
-    node.stop()
-    sh("ip addr add 10.42.200.1/24 dev docker0")  # an existing cluster starts in spite of it
-    harness.Cluster.start(node)
-    wait_for("cluster DNS", lambda: cluster_dns_works(node.pods["open"]))
-    dnsmasq.start()
-    wait_for("cluster DNS beside dnsmasq", lambda: cluster_dns_works(node.pods["open"]))
+def test_dnsmasq_can_start_after_skiff(server, pod, host):
+    server.restart()
+    wait_for_cluster_dns(pod)
+    with dnsmasq(host, NODE):
+        wait_for_cluster_dns(pod)
 
 
-def status_names_a_vpn_that_takes_pod_traffic():
-    sh("ip route add default dev uplink table 52 && ip rule add lookup 52 priority 5270")
-    command = wait_for("the warning", lambda: re.search(r"run: (ip rule .*)", status()), 60, 0.5)[1]
-    assert not node.host.get(node.pods["open"].ip), "the pod is reachable"
-    sh(command)
-    wait_for("the pod", lambda: node.host.get(node.pods["open"].ip))
-
-
-def names_are_rewritten():
-    def config_map(name, **data):
-        document = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "kube-system"}}
-        return node.kubectl("apply", "-f", "-", stdin=json.dumps({**document, "data": data}))
-
+def test_names_are_rewritten(server):
     def look_up(name):
-        command = f"{debian.BUSYBOX} nslookup -type=a {name} 10.43.0.10 || true"
-        return re.findall(r"Name:\s+(\S+)\nAddress: (\S+)", node.host.sh(command))
+        output = sh(f"{debian.BUSYBOX} nslookup -type=a {name} {CLUSTER_DNS}", ok=False)
+        return re.findall(r"Name:\s+(\S+)\nAddress: (\S+)", output)
 
-    assert "has no effect" in config_map("coredns-custom").stderr, "no warning for coredns-custom"
+    system = server.api.in_namespace("kube-system")
+    assert "has no effect" in create_with_warnings(system, manifest("ConfigMap", "coredns-custom"))
     rewrites = "api.test kubernetes.default.svc.cluster.local\n*.apps.test *.default.svc.cluster.local"
-    config_map("kube-dns", rewrites=rewrites, hosts=f"{HOST_ANSWER} *.lab.test")
+    system.apply(manifest("ConfigMap", "kube-dns", data={"rewrites": rewrites, "hosts": f"{HOST_ANSWER} *.lab.test"}))
     for name, address in (
         ("api.test", CLUSTER_ANSWER),
         ("kubernetes.apps.test", CLUSTER_ANSWER),
         ("a.b.lab.test", HOST_ANSWER),
     ):
-        wait_for(name, lambda: look_up(name) == [(name, address)])
+        wait_equal(lambda: look_up(name), [(name, address)])
 
 
-def status_names_an_overlap():
-    wait_for("the warning", lambda: "10.42.200.1/24 on docker0" in status(), 60, 0.5)
+@pytest.mark.full
+@pytest.mark.isolated
+def test_status_names_a_vpn_that_takes_pod_traffic(server, pod, host):
+    sh("ip route add default dev uplink table 52 && ip rule add lookup 52 priority 5270")
+    command = wait_for("the warning", lambda: re.search(r"run: (ip rule .*)", server.skiff("status").stdout))[1]
+    assert not host.get(pod.ip)
+    sh(command)
+    wait_for("the pod", lambda: host.get(pod.ip))
 
 
-sys.exit(
-    harness.run_steps(
-        "host_networks",
-        [
-            a_new_cluster_refuses_the_network_of_the_host,
-            the_node_ip_is_not_that_of_dockers_bridge,
-            cluster_dns_works_beside_dnsmasq,
-            an_empty_resolv_conf_means_the_host_itself,
-            a_link_local_nameserver,
-            the_first_nameserver_is_silent,
-            load_balancers_on_port_53,
-            pods_get_only_nameservers_that_they_can_reach,
-            links_still_accept_router_advertisements,
-            dnsmasq_starts_after_skiff,
-            names_are_rewritten,
-            status_names_a_vpn_that_takes_pod_traffic,
-            status_names_an_overlap,
-        ],
-        Testbeds([dnsmasq, node]),
-    )
-)
+@pytest.mark.full
+@pytest.mark.isolated
+def test_an_existing_cluster_starts_with_an_overlap_and_status_names_it(server, pod):
+    server.stop()
+    sh("ip addr add 10.42.200.1/24 dev docker0")
+    server.start()
+    wait_for_cluster_dns(pod)
+    wait_for("the warning", lambda: "10.42.200.1/24 on docker0" in server.skiff("status").stdout)

@@ -1,17 +1,14 @@
 """Basic Ingress: hosts, paths and TLS route to pods, and no request is lost while pods, rules or
 the proxy change or restart."""
-import http.client
+import os
 import pathlib
-import shutil
-import socket
-import ssl
-import subprocess
-import sys
-import tempfile
-import threading
-import time
+import signal
 
-from harness import ROOT, Cluster, check, enter_namespace, fetch_kubectl, run_steps, skip, wait_for
+import pytest
+
+from common import ROOT, run, text_of, wait_equal, wait_for
+from ingress_fixtures import Certificate, addresses_of, ingress, location, route_reasons, served_certificate, status
+from networks import traffic
 
 RULES = """
 apiVersion: networking.k8s.io/v1
@@ -51,200 +48,80 @@ spec:
 """
 
 
-def get(host, path="/", port=80, connection=None):
-    own = connection or http.client.HTTPConnection("127.0.0.1", port, timeout=10)
-    try:
-        own.request("GET", path, headers={"Host": host})
-        response = own.getresponse()
-        return response.status, response.read().decode(errors="replace")
-    finally:
-        if connection is None:
-            own.close()
-
-
-def status(host, path="/"):
-    try:
-        return get(host, path)[0]
-    except OSError:
-        return 0
+@pytest.fixture(scope="module", autouse=True)
+def api(server):
+    assert status("web.example") == 0, "the proxy listens before there is an Ingress"
+    server.api.create(ROOT / "configs/examples/web.yaml")
+    server.kubectl("create", "ingress", "web", "--rule=web.example/*=web:80")
+    server.api.wait_rollout("deployment", "web")
+    server.api.create(Certificate("first.example", rsa=True).tls_secret("shop-tls"), RULES)
+    wait_for("the Ingresses", lambda: status("web.example") == status("shop.example") == 200)
+    wait_equal(lambda: certificate_name("shop.example"), "first.example")
+    return server.api
 
 
 def certificate_name(host):
-    """The name in the certificate that clients of `host` see."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
-    with socket.create_connection(("127.0.0.1", 443), 5) as raw:
-        with context.wrap_socket(raw, server_hostname=host) as tls:
-            text = ssl.DER_cert_to_PEM_cert(tls.getpeercert(True))
-    done = subprocess.run(["openssl", "x509", "-noout", "-subject"], input=text, capture_output=True, text=True)
-    return done.stdout.strip().rpartition("=")[2].strip()
+    subject = run("openssl", "x509", "-noout", "-subject", input=served_certificate(host)).stdout
+    return subject.rpartition("=")[2].strip()
 
 
-class TrafficGenerator:
-    """Sends requests in a loop, each on a new connection, and records failures."""
-
-    def __init__(self):
-        self.requests, self.failed, self.stopped = 0, [], False
-        self.thread = threading.Thread(daemon=True, target=self.run)
-        self.thread.start()
-
-    def run(self):
-        while not self.stopped:
-            try:
-                code = get("shop.example")[0]
-            except (OSError, http.client.HTTPException) as problem:
-                code = repr(problem)
-            self.requests += 1
-            if code != 200:
-                self.failed.append(code)
-            time.sleep(0.01)
-
-    def stop(self):
-        self.stopped = True
-        self.thread.join()
-        assert self.requests > 10, f"only {self.requests} requests"
-        assert not self.failed, f"{len(self.failed)} of {self.requests} requests failed: {self.failed[:3]}"
+def replace_certificate(api, name):
+    certificate = Certificate(name)
+    api.apply(certificate.tls_secret("shop-tls"))
+    wait_equal(lambda: served_certificate("shop.example"), certificate.pem)
 
 
-def main():
-    if not shutil.which("openssl"):
-        skip("needs openssl, to make certificates")
-    fetch_kubectl()
-    enter_namespace()
-    cluster = Cluster()
-    files = pathlib.Path(tempfile.mkdtemp(prefix="skiff-ingress-"))
-
-    def certificate(name):
-        subprocess.run(
-            [
-                "openssl",
-                "req",
-                "-x509",
-                "-newkey",
-                "rsa:2048",
-                "-nodes",
-                "-days",
-                "2",
-                "-subj",
-                f"/CN={name}",
-                "-keyout",
-                str(files / "key"),
-                "-out",
-                str(files / "crt"),
-            ],
-            check=True,
-            capture_output=True,
-        )
-        manifest = cluster.kubectl(
-            "create",
-            "secret",
-            "tls",
-            "shop-tls",
-            f"--cert={files}/crt",
-            f"--key={files}/key",
-            "--dry-run=client",
-            "-o",
-            "yaml",
-        ).stdout
-        cluster.kubectl("apply", "-f", "-", stdin=manifest)
-
-    def an_ingress_routes_requests():
-        cluster.start()
-        assert status("web.example") == 0, "nothing listens before there is an Ingress"
-        cluster.kubectl("apply", "-f", str(ROOT / "configs/examples/web.yaml"))
-        cluster.kubectl("create", "ingress", "web", "--rule=web.example/*=web:80")
-        cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
-        wait_for("the Ingress answers", lambda: status("web.example") == 200)
-        assert status("other.example") == 404, "another host is nobody's"
-
-        def is_listed():
-            columns = cluster.kubectl("get", "ingress", "web", "--no-headers").stdout.split()
-            return len(columns) == 6 and columns[:3] == ["web", "skiff", "web.example"] and columns[4] == "80"
-
-        wait_for("kubectl shows class, host and address", is_listed)
-
-    def certificates_are_loaded_and_replaced():
-        certificate("first.example")
-        cluster.kubectl("apply", "-f", "-", stdin=RULES)
-        wait_for("its certificate is shown", lambda: certificate_name("shop.example") == "first.example")
-        assert certificate_name("web.example") == "ingress.default", "others see the default one"
-        wait_for("no service, no answer", lambda: status("shop.example", "/nobody") == 503)
-        certificate("second.example")
-        wait_for("a new one takes its place", lambda: certificate_name("shop.example") == "second.example")
-
-    def no_request_is_lost():
-        traffic = TrafficGenerator()
-        try:
-            cluster.kubectl("rollout", "restart", "deployment/web")
-            cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
-            cluster.kubectl("delete", "ingress", "web")
-            certificate("third.example")
-            wait_for("and the last", lambda: certificate_name("shop.example") == "third.example")
-        finally:
-            traffic.stop()
-
-    def the_proxy_is_unprivileged():
-        pids = subprocess.run(
-            ["pgrep", "-P", str(cluster.process.pid), "-f", "ingress-proxy"], capture_output=True, text=True
-        ).stdout.split()
-        assert len(pids) == 1, f"one proxy, not {pids}"
-        for thread in pathlib.Path(f"/proc/{pids[0]}/task").iterdir():
-            fields = dict(line.split(":\t", 1) for line in open(thread / "status") if ":\t" in line)
-            assert fields["Uid"].split()[0] != "0", "not root"
-            assert int(fields["CapEff"], 16) == 0 and int(fields["CapPrm"], 16) == 0, "no capabilities"
-            assert fields["Seccomp"].strip() == "2", "a system-call filter"
-        subprocess.run(["kill", "-9", pids[0]], check=True)
-        wait_for("it comes back", lambda: status("shop.example") == 200)
-
-    def a_gateway_has_routes():
-        cluster.kubectl("apply", "-f", "-", stdin=GATEWAY)
-
-        def code(host, path="/", headers=()):
-            connection = http.client.HTTPConnection("127.0.0.1", 8088, timeout=5)
-            try:
-                connection.request("GET", path, headers=dict(headers, Host=host))
-                response = connection.getresponse()
-                return response.status, response.getheader("Location")
-            except OSError:
-                return 0, None
-            finally:
-                connection.close()
-
-        wait_for("the route answers", lambda: code("a.gate.example")[0] == 200)
-        assert code("b.gate.example")[0] == 404, "no route has the host"
-        assert code("a.gate.example", "/old/x") == (301, "http://a.gate.example:8088/new/x"), "sent elsewhere"
-        assert code("a.gate.example", headers={"X-Nobody": "1"})[0] == 500, "a backend that is not there"
-        cluster.kubectl("wait", "gateway/entry", "--for=condition=Programmed")
-
-        def reasons():
-            parents = cluster.json("get", "httproute", "web").get("status", {}).get("parents", [])
-            return {c["type"]: c["reason"] for p in parents for c in p["conditions"]}
-
-        wait_for("its status says so", lambda: reasons() == {"Accepted": "Accepted", "ResolvedRefs": "BackendNotFound"})
-
-    def requests_are_logged():
-        log = cluster.data / "logs" / "ingress.log"
-        wait_for(
-            "a line", lambda: '"GET / HTTP/1.1" 200' in log.read_text() and "ingress/default/shop" in log.read_text()
-        )
-
-    try:
-        return run_steps(
-            "ingress",
-            [
-                an_ingress_routes_requests,
-                certificates_are_loaded_and_replaced,
-                no_request_is_lost,
-                the_proxy_is_unprivileged,
-                a_gateway_has_routes,
-                requests_are_logged,
-            ],
-            cluster,
-        )
-    finally:
-        shutil.rmtree(files, ignore_errors=True)
+def test_unknown_hosts_and_missing_services_are_errors():
+    assert status("other.example") == 404
+    assert status("shop.example", "/nobody") == 503
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+def test_kubectl_shows_class_host_and_address(server, api):
+    (address,) = addresses_of(api.wait("ingress", "web", addresses_of))
+    columns = server.kubectl("get", "ingress", "web", "--no-headers").stdout.split()
+    assert columns[:-1] == ["web", "skiff", "web.example", address, "80"]
+
+
+def test_certificates_are_chosen_by_host_and_replaced(api):
+    assert certificate_name("web.example") == "ingress.default"
+    replace_certificate(api, "second.example")
+
+
+def test_no_request_is_lost_while_pods_rules_and_certificates_change(server, api):
+    api.create(ingress("leaving", backend="web", ingress_class=None))
+    wait_equal(lambda: status("leaving"), 200)
+    with traffic(lambda: status("shop.example")):
+        server.kubectl("rollout", "restart", "deployment/web")
+        api.wait_rollout("deployment", "web")
+        api.delete("ingress", "leaving")
+        wait_equal(lambda: status("leaving"), 404)
+        replace_certificate(api, "third.example")
+
+
+def test_the_proxy_is_unprivileged_and_is_restarted(server):
+    (pid,) = run("pgrep", "-P", server.process.pid, "-f", "ingress-proxy").stdout.split()
+    for thread in pathlib.Path(f"/proc/{pid}/task").iterdir():
+        fields = dict(line.split(":\t", 1) for line in text_of(thread / "status").splitlines() if ":\t" in line)
+        assert fields["Uid"].split()[0] != "0"
+        assert int(fields["CapEff"], 16) == int(fields["CapPrm"], 16) == 0
+        assert fields["Seccomp"] == "2"
+    os.kill(int(pid), signal.SIGKILL)
+    wait_equal(lambda: status("shop.example"), 200)
+
+
+def test_a_gateway_has_routes(api):
+    api.create(GATEWAY)
+    listener = "127.0.0.1", 8088
+    wait_equal(lambda: status("a.gate.example", to=listener), 200)
+    assert status("b.gate.example", to=listener) == 404
+    assert location("a.gate.example", "/old/x", to=listener) == (301, "http://a.gate.example:8088/new/x")
+    assert status("a.gate.example", headers={"X-Nobody": "1"}, to=listener) == 500
+    api.wait_condition("gateway", "entry", "Programmed")
+    reasons = {"Accepted": "Accepted", "ResolvedRefs": "BackendNotFound"}
+    api.wait("httproute", "web", lambda route: route_reasons(route) == reasons)
+
+
+def test_requests_are_logged(server):
+    assert status("shop.example") == 200
+    for text in '"GET / HTTP/1.1" 200', "ingress/default/shop":
+        wait_for(text, lambda: text in text_of(server.data / "logs/ingress.log"))

@@ -1,188 +1,169 @@
 """gRPC through an Ingress and a GRPCRoute, with the official library at both ends: every call type, with and
 without TLS."""
 import concurrent.futures
-import json
 import os
 import queue
-import subprocess
-import sys
 import threading
 import time
 
-import harness
-from harness import Cluster, check, wait_for
-from ingress_fixtures import ingress, resource, service
+import pytest
 
-try:
-    import grpc
-except ImportError:
-    if sys.executable != "/usr/bin/python3":  # Debian's gRPC belongs to Debian's Python
-        os.execv("/usr/bin/python3", ["/usr/bin/python3", *sys.argv])
-    harness.skip("needs python3-grpcio")
-harness.fetch_kubectl()
-harness.enter_namespace()
+from common import TIMEOUT, wait_equal, wait_for
+from ingress_fixtures import Certificate, endpoint_slice, external_name, gateway, gateway_object, ingress
+from ingress_fixtures import route_reasons, served_certificate, service, status
+from manifests import manifest
+from networks import add_local_addresses
 
-ADDRESSES = ["10.88.0.1", "10.88.0.2"]
-cluster = Cluster()
-servers, channels = {}, []
-begun, ended = threading.Event(), threading.Event()
-sent = []
+ADDRESSES = FIRST, SECOND = "10.88.0.1", "10.88.0.2"
 
 
-def echo(request, context):
-    context.set_trailing_metadata([("back", dict(context.invocation_metadata()).get("forth", "-"))])
-    return request
+@pytest.fixture(scope="module")
+def grpc():
+    """Loaded only in the sandbox: the library must not be in a process that forks."""
+    return pytest.importorskip("grpc", reason="needs python3-grpcio")
 
 
-def hang(_, context):
-    context.add_callback(ended.set)
-    begun.set()
-    ended.wait(60)
-    return b""
+@pytest.fixture(scope="module")
+def certificate():
+    return Certificate("rpc.example")
 
 
-def stream_megabytes(*_):
-    for i in range(200):
-        sent.append(i)
-        yield bytes(1 << 20)
+class Backends:
+    def __init__(self, grpc, certificate):
+        self.begun, self.ended, self.megabytes = threading.Event(), threading.Event(), 0
+        self.servers = [self.serve(grpc, address, certificate) for address in ADDRESSES]
+
+    def echo(self, request, context):
+        context.set_trailing_metadata([("back", dict(context.invocation_metadata()).get("forth", "-"))])
+        return request
+
+    def hang(self, _, context):
+        context.add_callback(self.ended.set)
+        self.begun.set()
+        self.ended.wait(2 * TIMEOUT)
+        return b""
+
+    def pour(self, *_):
+        for _ in range(200):
+            self.megabytes += 1
+            yield bytes(1 << 20)
+
+    def serve(self, grpc, address, certificate):
+        unary = grpc.unary_unary_rpc_method_handler
+        methods = {
+            "Echo": unary(self.echo),
+            "Hang": unary(self.hang),
+            "Who": unary(lambda *_: address.encode()),
+            "Fail": unary(lambda _, context: context.abort(grpc.StatusCode.NOT_FOUND, "no such boat")),
+            "Pour": grpc.unary_stream_rpc_method_handler(self.pour),
+            "Talk": grpc.stream_stream_rpc_method_handler(lambda messages, _: (word.upper() for word in messages)),
+        }
+        handler = grpc.method_handlers_generic_handler("test", methods)
+        server = grpc.server(concurrent.futures.ThreadPoolExecutor(8), [handler])
+        server.add_insecure_port(f"{address}:9000")
+        identity = certificate.key.read_bytes(), certificate.crt.read_bytes()
+        server.add_secure_port(f"{address}:9443", grpc.ssl_server_credentials([identity]))
+        server.start()
+        return server
 
 
-def serve(address):
-    unary = grpc.unary_unary_rpc_method_handler
-    methods = {
-        "Echo": unary(echo),
-        "Hang": unary(hang),
-        "Who": unary(lambda *_: address.encode()),
-        "Fail": unary(lambda _, context: context.abort(grpc.StatusCode.NOT_FOUND, "no such boat")),
-        "Pour": grpc.unary_stream_rpc_method_handler(stream_megabytes),
-        "Talk": grpc.stream_stream_rpc_method_handler(lambda messages, _: (word.upper() for word in messages)),
-    }
-    servers[address] = grpc.server(
-        concurrent.futures.ThreadPoolExecutor(8), [grpc.method_handlers_generic_handler("test", methods)]
+@pytest.fixture(scope="module", autouse=True)
+def backends(server, grpc, certificate):
+    add_local_addresses(*ADDRESSES)
+    server.api.create(
+        certificate.tls_secret("server"),
+        manifest("Service", "rpc", spec={"ports": [{"port": 9000}]}),
+        endpoint_slice("rpc", ADDRESSES, 9000),
+        ingress("rpc.example", backend="rpc", port=9000, tls=True, ingress_class=None),
     )
-    servers[address].add_insecure_port(f"{address}:9000")
-    identity = [((cluster.data / "key").read_bytes(), (cluster.data / "crt").read_bytes())]
-    servers[address].add_secure_port(f"{address}:9443", grpc.ssl_server_credentials(identity))
-    servers[address].start()
+    wait_for("the certificate", lambda: status("other") and served_certificate("rpc.example") == certificate.pem)
+    return Backends(grpc, certificate)
 
 
-def start():
-    for address in ADDRESSES:
-        subprocess.run(["ip", "address", "add", address, "dev", "lo"], check=True)
-    cluster.start()
-    key, certificate = cluster.data / "key", cluster.data / "crt"
-    subprocess.run(
-        [
-            "openssl",
-            "req",
-            "-x509",
-            "-newkey",
-            "rsa:2048",
-            "-nodes",
-            "-subj",
-            "/CN=rpc.example",
-            "-keyout",
-            key,
-            "-out",
-            certificate,
-        ],
-        check=True,
-        capture_output=True,
-    )
-    cluster.kubectl("create", "secret", "tls", "rpc", f"--cert={certificate}", f"--key={key}")
-    for document in (
-        {"apiVersion": "v1", "kind": "Service", "spec": {"ports": [{"port": 9000}]}},
-        {
-            "apiVersion": "discovery.k8s.io/v1",
-            "kind": "EndpointSlice",
-            "addressType": "IPv4",
-            "ports": [{"port": 9000}],
-            "endpoints": [{"addresses": [address]} for address in ADDRESSES],
-        },
-    ):
-        document["metadata"] = {"name": "rpc", "labels": {"kubernetes.io/service-name": "rpc"}}
-        cluster.kubectl("create", "-f", "-", stdin=json.dumps(document))
-    cluster.kubectl("create", "ingress", "rpc", "--rule=rpc.example/*=rpc:9000,tls=rpc")
-    for address in ADDRESSES:
-        serve(address)
-    options = [
-        ("grpc.default_authority", "rpc.example"),
-        ("grpc.ssl_target_name_override", "rpc.example"),
-        ("grpc.enable_http_proxy", 0),
-    ]
-    channels.append(grpc.insecure_channel("127.0.0.1:80", options))
-    channels.append(
-        grpc.secure_channel("127.0.0.1:443", grpc.ssl_channel_credentials(certificate.read_bytes()), options)
-    )
-    for channel in channels:
-        wait_for("an answer", lambda: not channel.unary_unary("/test/Who").future(b"", timeout=5).exception())
+@pytest.fixture(scope="module")
+def channels(grpc, backends, certificate):
+    options = [("grpc.default_authority", "rpc.example"), ("grpc.ssl_target_name_override", "rpc.example")]
+    plain = grpc.insecure_channel("127.0.0.1:80", options)
+    tls = grpc.secure_channel("127.0.0.1:443", grpc.ssl_channel_credentials(certificate.crt.read_bytes()), options)
+    for channel in plain, tls:
+        wait_for("an answer", lambda: not begin(channel, "Who").exception())
+    return {"plain": plain, "tls": tls}
 
 
-def calls_have_trailers_and_errors():
-    for channel in channels:
-        large = os.urandom(3 << 20)
-        response, call = channel.unary_unary("/test/Echo").with_call(large, metadata=[("forth", "word")], timeout=30)
-        assert response == large and ("back", "word") in call.trailing_metadata(), "the echo differs"
-        failed = channel.unary_unary("/test/Fail").future(b"", timeout=30)
-        assert (failed.code(), failed.details()) == (grpc.StatusCode.NOT_FOUND, "no such boat"), str(failed)
-        many = [channel.unary_unary("/test/Who").future(b"", timeout=60) for _ in range(500)]
-        assert {one.result().decode() for one in many} == set(ADDRESSES), "calls of one connection are not spread"
+@pytest.fixture(params=["plain", "tls"])
+def channel(request, channels):
+    return channels[request.param]
 
 
-def bidirectional_streaming():
-    for channel in channels:
-        messages = queue.Queue()
-        responses = channel.stream_stream("/test/Talk")(iter(messages.get, None), timeout=30)
-        for word in (b"one", b"two"):
-            messages.put(word)
-            assert next(responses) == word.upper(), "another answer"
-        messages.put(None)
-        assert not list(responses) and responses.code() == grpc.StatusCode.OK, str(responses)
+@pytest.fixture
+def call(grpc):
+    def call(authority, method, port=8080, **metadata):
+        """Returns the response, or the name of a failure's status code."""
+        with grpc.insecure_channel(f"127.0.0.1:{port}", [("grpc.default_authority", authority)]) as channel:
+            result = channel.unary_unary(method).future(b"echo", metadata=list(metadata.items()), timeout=TIMEOUT)
+            return result.code().name if result.exception() else result.result().decode()
+
+    return call
 
 
-def a_slow_reader_blocks_only_its_stream():
-    stream = channels[0].unary_stream("/test/Pour")(b"", timeout=120)
-    time.sleep(1)
+def begin(channel, method, message=b"", timeout=TIMEOUT, **options):
+    return channel.unary_unary("/test/" + method).future(message, timeout, **options)
+
+
+def test_calls_have_trailers_and_errors(channel):
+    large = os.urandom(3 << 20)
+    echo = begin(channel, "Echo", large, metadata=[("forth", "word")])
+    assert echo.result() == large and ("back", "word") in echo.trailing_metadata()
+    failed = begin(channel, "Fail")
+    assert (failed.code().name, failed.details()) == ("NOT_FOUND", "no such boat")
+
+
+def test_calls_of_one_connection_are_spread(channel):
+    calls = [begin(channel, "Who") for _ in range(500)]
+    assert {one.result().decode() for one in calls} == set(ADDRESSES)
+
+
+def test_bidirectional_streaming(channel):
+    messages = queue.Queue()
+    responses = channel.stream_stream("/test/Talk")(iter(messages.get, None), timeout=TIMEOUT)
+    for word in b"one", b"two":
+        messages.put(word)
+        assert next(responses) == word.upper()
+    messages.put(None)
+    assert not list(responses) and responses.code().name == "OK"
+
+
+@pytest.mark.full
+def test_a_slow_reader_blocks_only_its_stream(channels, backends):
+    stream = channels["plain"].unary_stream("/test/Pour")(b"")
+    wait_for("the stream", lambda: backends.megabytes)
+    time.sleep(1)  # lets the buffers fill
     for _ in range(20):
-        channels[1].unary_unary("/test/Who")(b"", timeout=30)
-    assert len(sent) < 200, "the whole stream was buffered"
-    assert sum(map(len, stream)) == 200 << 20, "bytes are missing"
+        begin(channels["tls"], "Who").result()
+    assert backends.megabytes < 200, "the whole stream was buffered"
+    assert sum(map(len, stream)) == 200 << 20
 
 
-def a_call_is_cancelled():
-    call = channels[1].unary_unary("/test/Hang").future(b"")
-    assert begun.wait(30), "it does not arrive"
-    call.cancel()
-    assert ended.wait(30), "the cancellation did not reach the server"
+def test_a_cancellation_reaches_the_backend(channels, backends):
+    hanging = begin(channels["tls"], "Hang", timeout=None)
+    assert backends.begun.wait(TIMEOUT)
+    hanging.cancel()
+    assert backends.ended.wait(30)  # sooner than the proxy's read timeout
 
 
-def call(authority, method, port=80, **metadata):
-    """Returns the response, or the status code of a failure."""
-    with grpc.insecure_channel(
-        f"127.0.0.1:{port}", [("grpc.default_authority", authority), ("grpc.enable_http_proxy", 0)]
-    ) as channel:
-        result = channel.unary_unary(method).future(b"echo", metadata=list(metadata.items()), timeout=30)
-        return result.code() if result.exception() else result.result().decode()
-
-
-def backends_with_tls():
-    cluster.apply(
-        *service("secure", ADDRESSES[:1], 9443), ingress("grpcs", {"backend-protocol": "GRPCS"}, backend="secure")
+def test_backends_with_tls(server, call):
+    server.api.create(
+        *service("secure", [FIRST], 9443), ingress("grpcs", {"backend-protocol": "GRPCS"}, backend="secure")
     )
-    wait_for("a call over TLS", lambda: call("grpcs", "/test/Echo") == "echo")
-    assert call("grpcs", "/test/Fail") == grpc.StatusCode.NOT_FOUND, "the status is lost"
+    wait_equal(lambda: call("grpcs", "/test/Echo", 80), "echo")
+    assert call("grpcs", "/test/Fail", 80) == "NOT_FOUND"
 
 
-def grpc_routes():
+def test_grpc_routes(server, call):
     def rule(backend, **match):
         return {"matches": [match], "backendRefs": [{"name": backend, "port": 80}]}
 
-    def conditions(name):
-        parents = cluster.json("get", "grpcroute", name).get("status", {}).get("parents", [])
-        return {c["type"]: c["reason"] for parent in parents for c in parent["conditions"]}
-
-    version, who = "gateway.networking.k8s.io/v1", {"service": "test", "method": "Who"}
-    wait_for("the GatewayClass", lambda: cluster.kubectl("get", "gatewayclass", "skiff", ok=False).returncode == 0)
+    api, who = server.api, {"service": "test", "method": "Who"}
     routes = {
         "exact": [
             rule("first", method={"service": "test"}),
@@ -195,77 +176,32 @@ def grpc_routes():
             rule("first", method={"method": "Echo"}),
         ],
     }
-    cluster.apply(
-        *service("first", ADDRESSES[:1], 9000),
-        *service("second", ADDRESSES[1:], 9000),
-        resource("v1", "Service", "alias", spec={"type": "ExternalName", "externalName": "rpc.default.svc"}),
-        resource(
-            version,
-            "Gateway",
-            "rpc",
-            spec={
-                "gatewayClassName": "skiff",
-                "listeners": [
-                    {"name": "any", "port": 8080, "protocol": "HTTP"},
-                    {
-                        "name": "http",
-                        "port": 8081,
-                        "protocol": "HTTP",
-                        "allowedRoutes": {"kinds": [{"kind": "HTTPRoute"}]},
-                    },
-                ],
-            },
-        ),
-        *(
-            resource(
-                version, "GRPCRoute", name, spec={"parentRefs": [{"name": "rpc"}], "hostnames": [name], "rules": rules}
-            )
-            for name, rules in routes.items()
-        ),
+    api.create(
+        external_name("alias", "rpc.default.svc"), *service("first", [FIRST], 9000), *service("second", [SECOND], 9000)
     )
-    wait_for("the routes", lambda: call("regex", "/test/Who", 8080) == ADDRESSES[1])
-    for host, method, metadata, wanted in (
-        ("exact", "/test/Who", {}, ADDRESSES[0]),
-        ("exact", "/test/Who", {"version": "2"}, ADDRESSES[1]),
-        ("exact", "/other/Who", {}, grpc.StatusCode.UNAVAILABLE),
-        ("exact", "/test/Fail", {}, grpc.StatusCode.UNAVAILABLE),
-        ("regex", "/test/Echo", {}, "echo"),
-        ("regex", "/test/Fail", {}, grpc.StatusCode.UNIMPLEMENTED),
-    ):
-        got = call(host, method, 8080, **metadata)
-        assert got == wanted, f"{host}{method} with {metadata}: {got}"
-    wait_for("the status", lambda: conditions("regex") == {"Accepted": "Accepted", "ResolvedRefs": "ResolvedRefs"})
-    wait_for("the missing backend", lambda: conditions("exact").get("ResolvedRefs") == "BackendNotFound")
-    wait_for(
-        "attached routes",
-        lambda: [one["attachedRoutes"] for one in cluster.json("get", "gateway", "rpc")["status"]["listeners"]]
-        == [2, 0],
+    api.create(gateway("rpc", {"port": 8080}, {"port": 8081, "allowedRoutes": {"kinds": [{"kind": "HTTPRoute"}]}}))
+    for name, rules in routes.items():
+        api.create(gateway_object("GRPCRoute", name, parentRefs=[{"name": "rpc"}], hostnames=[name], rules=rules))
+    wait_equal(lambda: call("regex", "/test/Who"), SECOND)
+    assert call("exact", "/test/Who") == FIRST
+    assert call("exact", "/test/Who", version="2") == SECOND
+    assert call("exact", "/other/Who") == call("exact", "/test/Fail") == "UNAVAILABLE"
+    assert call("regex", "/test/Echo") == "echo"
+    assert call("regex", "/test/Fail") == "UNIMPLEMENTED"
+    api.wait(
+        "grpcroute", "regex", lambda r: route_reasons(r) == {"Accepted": "Accepted", "ResolvedRefs": "ResolvedRefs"}
     )
+    api.wait("grpcroute", "exact", lambda r: route_reasons(r)["ResolvedRefs"] == "BackendNotFound")
+    api.wait("gateway", "rpc", lambda g: [one["attachedRoutes"] for one in g["status"]["listeners"]] == [2, 0])
 
 
-def endpoints_leave():
-    who = channels[1].unary_unary("/test/Who")
-    servers[ADDRESSES[0]].stop(5).wait()
-    assert {who(b"", timeout=30).decode() for _ in range(50)} == {ADDRESSES[1]}, "somebody else answers"
-    servers[ADDRESSES[1]].stop(5).wait()
-    assert who.future(b"", timeout=30).code() == grpc.StatusCode.UNAVAILABLE, "nobody is there"
-    for channel in channels:
-        channel.close()
+@pytest.mark.isolated
+def test_calls_avoid_backends_that_have_stopped(channels, backends):
+    def responders():
+        return {begin(channels["tls"], "Who").result().decode() for _ in range(50)}
 
-
-sys.exit(
-    harness.run_steps(
-        "ingress_grpc",
-        [
-            start,
-            calls_have_trailers_and_errors,
-            bidirectional_streaming,
-            a_slow_reader_blocks_only_its_stream,
-            a_call_is_cancelled,
-            backends_with_tls,
-            grpc_routes,
-            endpoints_leave,
-        ],
-        cluster,
-    )
-)
+    assert responders() == {FIRST, SECOND}
+    backends.servers[0].stop(5).wait()
+    assert responders() == {SECOND}
+    backends.servers[1].stop(5).wait()
+    assert begin(channels["tls"], "Who").code().name == "UNAVAILABLE"

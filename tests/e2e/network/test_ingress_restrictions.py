@@ -1,17 +1,16 @@
 """Routes with access restrictions that the proxy does not implement are refused and reported, and backends receive the
 path that was matched."""
-import http.client
-import http.server
-import json
-import ssl
-import subprocess
-import sys
-import threading
+import pytest
 
-from harness import Cluster, check, enter_namespace, fetch_kubectl, run_steps, wait_for
-from ingress_fixtures import resource
+import ingress_fixtures
+from api import ALL, tls_context
+from common import wait_equal, wait_for
+from ingress_fixtures import NGINX, create_with_warnings, external_name, gateway, gateway_object, request, serve
+from ingress_fixtures import service, status, wait_for_warning_events
+from manifests import manifest
+from networks import add_local_addresses
 
-NGINX, TRAEFIK = "nginx.ingress.kubernetes.io/", "traefik.ingress.kubernetes.io/"
+TRAEFIK = "traefik.ingress.kubernetes.io/"
 AUTH = {NGINX + "auth-snippet": "deny all;"}
 RESTRICTING = {
     **AUTH,
@@ -36,376 +35,239 @@ IGNORED = {
     NGINX + "enable-modsecurity": "false",
     TRAEFIK + "router.entrypoints": "web, websecure",
 }
-BACKEND = {"service": {"name": "echo", "port": {"number": 80}}}
 ADDRESS = "192.0.2.10"
+K3S_SETTINGS = """
+apiVersion: v1
+kind: Service
+metadata: {name: balanced, labels: {svccontroller.k3s.cattle.io/lbpool: a}}
+spec: {type: LoadBalancer, loadBalancerIP: 198.51.100.9, ports: [{port: 8000}]}
+---
+apiVersion: helm.cattle.io/v1
+kind: HelmChartConfig
+metadata: {name: traefik, namespace: kube-system}
+spec: {valuesContent: "a: b"}
+---
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {name: elsewhere}
+provisioner: skiff.io/local-path
+volumeBindingMode: WaitForFirstConsumer
+parameters: {nodePath: /data}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data, annotations: {volume.kubernetes.io/selected-node: node}}
+spec: {storageClassName: elsewhere, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+"""
 
 
-class Echo(http.server.BaseHTTPRequestHandler):
-    def do_GET(self):
-        self.send_response(200)
-        self.end_headers()
-        self.wfile.write(self.requestline.split()[1].encode())
-
-    def log_message(self, *_):
-        pass
+def ingress(name, annotations=None, *rule, backend="echo", **spec):
+    """Of the default class. `annotations` have their whole names."""
+    one = ingress_fixtures.ingress(name, None, *rule, backend=backend, ingress_class=None)
+    one["metadata"]["annotations"] = annotations
+    one["spec"].update(spec)
+    return one
 
 
-def get(host, path="/", tls=False):
-    connection = (
-        http.client.HTTPSConnection("127.0.0.1", timeout=10, context=ssl._create_unverified_context())
-        if tls
-        else http.client.HTTPConnection("127.0.0.1", timeout=10)
+@pytest.fixture(scope="module", autouse=True)
+def api(server):
+    add_local_addresses(ADDRESS)
+    serve(ADDRESS, 8080)
+    server.api.create(*service("echo", [ADDRESS], 8080), ingress("pub", None, "pub", "/pub"))
+    wait_equal(lambda: status("pub", "/pub"), 200)
+    return server.api
+
+
+@pytest.fixture
+def fallback(api):
+    """A default backend, which refused requests must not reach."""
+    api.create(ingress("fallback", defaultBackend={"service": {"name": "echo", "port": {"number": 80}}}))
+    wait_equal(lambda: status("fallback"), 200)
+    yield
+    api.delete("ingress", "fallback")
+    wait_equal(lambda: status("fallback"), 404)
+
+
+def annotate(api, kind, name, key, value):
+    """Returns the warnings."""
+    response = api.request("PATCH", api.path(kind, name), {"metadata": {"annotations": {key: value}}})
+    assert response.status == 200
+    return "\n".join(response.warnings)
+
+
+def check_reported(server, names, warnings, reason):
+    wait_for_warning_events(server.api, reason, names)
+    for name in names:
+        assert name in warnings
+        wait_for(f"{name} in the log", lambda: name in server.log())
+
+
+@pytest.mark.parametrize(
+    "path", ["/pub//../priv", "/pub/%2f../priv", "/pub/%2e%2e/priv", "/pub/..;/priv", "/pub/..%5cpriv"]
+)
+def test_a_path_that_leaves_the_prefix_does_not_match(path):
+    assert status("pub", path) == 404
+
+
+@pytest.mark.parametrize(
+    "path, sent",
+    {
+        "/priv/../pub/a?b=/../": "/pub/a?b=/../",
+        "/priv/%2e%2e/pub": "/pub",
+        "//pub//a/": "/pub/a/",
+        "/pub%2Fa": "/pub/a",
+        "/priv#/../pub": "/pub",
+        "/pub/..#": "/pub/..%23",
+        "http://pub/a/../pub": "/pub",
+        "/pub/a%2F%2Fb%3a;c": "/pub/a%2F%2Fb%3a;c",
+    }.items(),
+)
+def test_the_matched_path_is_sent(path, sent):
+    response = request("pub", path)
+    assert (response.status, response.body["target"]) == (200, sent)
+
+
+@pytest.mark.parametrize(
+    "name, annotations, secure",
+    [
+        ("web", {"entrypoints": "web"}, False),
+        ("websecure", {"entrypoints": "websecure"}, True),
+        ("tls", {"tls": "true"}, True),
+        ("both", {"entrypoints": "websecure", "tls": "true"}, True),
+    ],
+)
+def test_entry_points_select_the_port(api, name, annotations, secure):
+    annotations = {TRAEFIK + "router." + key: value for key, value in annotations.items()}
+    assert not create_with_warnings(api, ingress(name, annotations))
+    served, other = (tls_context(), None) if secure else (None, tls_context())
+    wait_equal(lambda: status(name, tls=served), 200)
+    assert status(name, tls=other) == 404
+
+
+def test_restricted_ingresses_are_refused(server, api, fallback):
+    hosts = {f"r{i}": dict([pair]) for i, pair in enumerate(RESTRICTING.items())}
+    warnings = create_with_warnings(api, *(ingress(host, annotations) for host, annotations in hosts.items()))
+    wait_equal(lambda: [annotations for host, annotations in hosts.items() if status(host) != 403], [])
+    check_reported(server, RESTRICTING, warnings, "TrafficRefused")
+    annotate(api, "ingress", "r0", NGINX + "auth-snippet", None)
+    wait_equal(lambda: status("r0"), 200)
+
+
+def test_another_controllers_ingress_gets_no_warning(api):
+    assert not create_with_warnings(api, ingress("foreign", AUTH, ingressClassName="other"))
+
+
+def test_other_annotations_are_named(server, api):
+    check_reported(server, IGNORED, create_with_warnings(api, ingress("ignored", IGNORED)), "SettingsIgnored")
+    wait_equal(lambda: status("ignored"), 200)
+
+
+def test_service_annotations_fail_closed(server, api, fallback):
+    middlewares, sticky = TRAEFIK + "service.middlewares", TRAEFIK + "service.sticky.cookie"
+    address = "192.0.2.11"  # unlike that of the default backend
+    add_local_addresses(address)
+    serve(address, 8080)
+    api.create(*service("guarded", [address], 8080), external_name("alias", "guarded.default.svc"))
+    api.create(ingress("guarded", backend="guarded"), ingress("alias", backend="alias"))
+    wait_for("the Ingresses", lambda: request("guarded").body["address"] == request("alias").body["address"] == address)
+    check_reported(server, [sticky], annotate(api, "service", "guarded", sticky, "true"), "SettingsIgnored")
+    assert status("guarded") == 200
+    check_reported(server, [middlewares], annotate(api, "service", "guarded", middlewares, "a@file"), "TrafficRefused")
+    wait_for("the refusal", lambda: status("guarded") == status("alias") == 403)
+    assert middlewares in create_with_warnings(api, ingress("later", backend="guarded"))
+    assert status("pub", "/pub") == 200
+    annotate(api, "service", "guarded", middlewares, None)
+    wait_equal(lambda: status("guarded"), 200)
+
+
+def test_refused_paths_do_not_fall_through(api, fallback):
+    api.create(
+        ingress("a", {NGINX + "use-regex": "true"}, "site"),
+        ingress("b", None, "site", "/admin"),
+        ingress("c", AUTH, "site", "/admin"),
+        ingress("d", AUTH, "site", "/api/(.*)", "ImplementationSpecific"),
+        ingress("e", AUTH, "site", "/pcre/(?!x)", "ImplementationSpecific"),
     )
-    try:
-        connection.request("GET", path, headers={"Host": host})
-        response = connection.getresponse()
-        return response.status, response.read().decode()
-    except OSError as error:
-        return 0, str(error)
-    finally:
-        connection.close()
+    wait_equal(lambda: status("site", "/pcre/a"), 403)
+    for path in "/admin //admin /x//../admin /%61dmin /admin;x /admin%00 /api/x /api/%0a /api/%ff".split():
+        assert status("site", path) == 403
+    assert status("site", "/public") == 200
 
 
-def ingress(name, annotations=None, host=None, path="/", path_type="Prefix", **spec):
-    rule = {"host": host or name, "http": {"paths": [{"path": path, "pathType": path_type, "backend": BACKEND}]}}
-    return resource(
-        "networking.k8s.io/v1", "Ingress", name, {"annotations": annotations}, spec={"rules": [rule], **spec}
+@pytest.mark.parametrize("name, value", [("auth-tls-secret", "kube-system/ca"), ("server-snippet", "deny all;")])
+def test_host_wide_restrictions_cover_other_ingresses(api, fallback, name, value):
+    api.create(ingress(name + "-open", None, name, "/open"), ingress(name, {NGINX + name: value}, name, "/closed"))
+    wait_equal(lambda: status(name, "/closed"), 403)
+    for path in "/open", "/unmatched":
+        assert status(name, path) == status(name, path, tls=tls_context()) == 403
+    assert status("pub", "/pub") == 200
+    api.delete("ingress", name)
+    wait_equal(lambda: status(name, "/open"), 200)
+
+
+def test_only_built_in_crds_are_updated(server, api):
+    def fields(crd):
+        return crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]
+
+    api.wait("gatewayclass", "skiff")
+    # In the order of their installation.
+    foreign, own = "gatewayclasses.gateway.networking.k8s.io", "gateways.gateway.networking.k8s.io"
+    for name, field in (foreign, "description"), (own, "tls"):
+        path = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/" + field
+        api.patch("crd", name, [{"op": "remove", "path": path}], type="json")
+    annotate(api, "crd", foreign, "api-approved.kubernetes.io", "https://example.com/pull/1")
+    server.restart()
+    api.wait("crd", own, lambda crd: "tls" in fields(crd))
+    assert "description" not in fields(api.get("crd", foreign))
+    wait_equal(lambda: status("pub", "/pub"), 200)
+
+
+def test_restricted_gateway_routes_are_refused(server, api, fallback):
+    api.wait("gatewayclass", "skiff")
+    echo = {"name": "echo", "port": 80}
+    filters = [{"type": "ExtensionRef", "extensionRef": {"group": "traefik.io", "kind": "Middleware", "name": "auth"}}]
+    validation = {"caCertificateRefs": [{"group": "", "kind": "ConfigMap", "name": "ca"}]}
+    listeners = [
+        {"port": 80},
+        {"port": 443, "protocol": "HTTPS", "tls": {"certificateRefs": [{"name": "c"}]}},
+        {"port": 8443, "protocol": "HTTPS", "tls": {"options": {"a": "b"}}},
+    ]
+    rules = [
+        {"matches": [{"path": {"value": "/rule"}}], "filters": filters, "backendRefs": [echo]},
+        {"matches": [{"path": {"value": "/backend"}}], "backendRefs": [{**echo, "filters": filters}]},
+        {"backendRefs": [echo]},
+    ]
+    warnings = create_with_warnings(
+        api,
+        gateway("g", *listeners, tls={"frontend": {"default": {"validation": validation}}}),
+        gateway_object("HTTPRoute", "r", parentRefs=[{"name": "g"}], hostnames=["gateway"], rules=rules),
     )
+    wait_equal(lambda: status("gateway", "/rule"), 403)
+    assert status("gateway", "/backend") == 403
+    assert status("gateway", tls=tls_context()) == 403, "client certificate validation without a CA"
+    assert status("gateway") == 200
+    check_reported(server, ["Middleware/auth", "tls.options"], warnings, "TrafficRefused")
+    spec = {"parentRefs": [{"kind": "ListenerSet", "name": "later"}], "rules": [{"filters": filters}]}
+    assert "Middleware/auth" in create_with_warnings(api, gateway_object("HTTPRoute", "of-set", **spec))
+    api.delete("gateway", "g")
+    wait_for("the removal", lambda: status("gateway", "/rule") != 403)
 
 
-def main():
-    fetch_kubectl()
-    enter_namespace()
-    cluster = Cluster()
-
-    def create(*items):
-        """Returns the warnings."""
-        return cluster.kubectl("create", "-f", "-", stdin="".join(map(json.dumps, items))).stderr
-
-    def check_reported(names, warnings, reason):
-        def missing(text):
-            return [name for name in names if name not in text]
-
-        assert not missing(warnings), f"no warning for {missing(warnings)}"
-        selector = f"--field-selector=type=Warning,reason={reason}"
-        wait_for("Events", lambda: not missing(cluster.kubectl("get", "events", selector).stdout))
-        wait_for("log lines", lambda: not missing(cluster.log_file.read_text()))
-
-    def start():
-        cluster.start()
-        subprocess.run(["ip", "address", "add", ADDRESS, "dev", "lo"], check=True)
-        threading.Thread(
-            target=http.server.ThreadingHTTPServer((ADDRESS, 8080), Echo).serve_forever, daemon=True
-        ).start()
-        create(
-            resource("v1", "Service", "echo", spec={"ports": [{"port": 80}]}),
-            resource(
-                "discovery.k8s.io/v1",
-                "EndpointSlice",
-                "echo",
-                {"labels": {"kubernetes.io/service-name": "echo"}},
-                addressType="IPv4",
-                ports=[{"port": 8080}],
-                endpoints=[{"addresses": [ADDRESS]}],
-            ),
-            ingress("pub", path="/pub"),
-        )
-        wait_for("the Ingress", lambda: get("pub", "/pub")[0] == 200)
-
-    def the_matched_path_is_sent():
-        for path in ("/pub//../priv", "/pub/%2f../priv", "/pub/%2e%2e/priv", "/pub/..;/priv", "/pub/..%5cpriv"):
-            assert get("pub", path)[0] == 404, f"{path}: {get('pub', path)}"
-        for path, sent in {
-            "/priv/../pub/a?b=/../": "/pub/a?b=/../",
-            "/priv/%2e%2e/pub": "/pub",
-            "//pub//a/": "/pub/a/",
-            "/pub%2Fa": "/pub/a",
-            "/priv#/../pub": "/pub",
-            "/pub/..#": "/pub/..%23",
-            "http://pub/a/../pub": "/pub",
-            "/pub/a%2F%2Fb%3a;c": "/pub/a%2F%2Fb%3a;c",
-        }.items():
-            assert get("pub", path) == (200, sent), f"{path}: {get('pub', path)}"
-
-    def restricted_ingresses_are_refused():
-        create(ingress("fallback", defaultBackend=BACKEND))
-        warnings = create(*(ingress(f"r{i}", dict([pair])) for i, pair in enumerate(RESTRICTING.items())))
-        for i, key in enumerate(RESTRICTING):
-            wait_for(key, lambda: get(f"r{i}")[0] == 403)
-        check_reported(RESTRICTING, warnings, "TrafficRefused")
-        cluster.kubectl("annotate", "ingress", "r0", NGINX + "auth-snippet-")
-        wait_for("served without the annotation", lambda: get("r0")[0] == 200)
-        assert not create(ingress("foreign", AUTH, ingressClassName="other")), "a warning for another controller's Ingress"
-
-    def other_annotations_are_named():
-        check_reported(IGNORED, create(ingress("ignored", IGNORED)), "SettingsIgnored")
-        assert get("ignored")[0] == 200, "it is served"
-
-    def service_annotations_fail_closed():
-        middlewares, sticky = TRAEFIK + "service.middlewares", TRAEFIK + "service.sticky.cookie"
-
-        def to_service(name, service):
-            backend = {"service": {"name": service, "port": {"number": 80}}}
-            return resource(
-                "networking.k8s.io/v1",
-                "Ingress",
-                name,
-                spec={
-                    "rules": [
-                        {"host": name, "http": {"paths": [{"path": "/", "pathType": "Prefix", "backend": backend}]}}
-                    ]
-                },
-            )
-
-        create(
-            resource("v1", "Service", "guarded", spec={"ports": [{"port": 80}]}),
-            resource(
-                "discovery.k8s.io/v1",
-                "EndpointSlice",
-                "guarded",
-                {"labels": {"kubernetes.io/service-name": "guarded"}},
-                addressType="IPv4",
-                ports=[{"port": 8080}],
-                endpoints=[{"addresses": [ADDRESS]}],
-            ),
-            resource("v1", "Service", "alias", spec={"type": "ExternalName", "externalName": "guarded.default.svc"}),
-            to_service("guarded", "guarded"),
-            to_service("alias", "alias"),
-        )
-        wait_for("the Ingresses", lambda: get("guarded")[0] == get("alias")[0] == 200)
-        check_reported(
-            [sticky], cluster.kubectl("annotate", "service", "guarded", sticky + "=true").stderr, "SettingsIgnored"
-        )
-        assert get("guarded")[0] == 200, "an annotation that restricts nothing is served"
-        check_reported(
-            [middlewares],
-            cluster.kubectl("annotate", "service", "guarded", middlewares + "=a@file").stderr,
-            "TrafficRefused",
-        )
-        wait_for("the refusal", lambda: get("guarded")[0] == get("alias")[0] == 403)
-        assert middlewares in create(to_service("later", "guarded")), "no warning for a later Ingress"
-        assert get("pub", "/pub")[0] == 200, "other Services are served"
-        cluster.kubectl("annotate", "service", "guarded", middlewares + "-")
-        wait_for("served without the annotation", lambda: get("guarded")[0] == 200)
-
-    def settings_for_k3s_add_ons_are_named():
-        reference = {"kind": "Settings", "name": "a"}
-        assert ("spec.parameters"
-            in create(
-                resource(
-                    "networking.k8s.io/v1",
-                    "IngressClass",
-                    "tuned",
-                    spec={"controller": "skiff.io/ingress", "parameters": reference},
-                )
-            )), "no warning for an IngressClass"
-        assert ("spec.parametersRef"
-            in create(
-                resource(
-                    "gateway.networking.k8s.io/v1",
-                    "GatewayClass",
-                    "tuned",
-                    spec={"controllerName": "skiff.io/gateway", "parametersRef": {"group": "", **reference}},
-                )
-            )), "no warning for a GatewayClass"
-        assert ("resource backends"
-            in create(
-                resource(
-                    "networking.k8s.io/v1",
-                    "Ingress",
-                    "bucket",
-                    spec={
-                        "rules": [
-                            {
-                                "host": "bucket",
-                                "http": {
-                                    "paths": [{"path": "/", "pathType": "Prefix", "backend": {"resource": reference}}]
-                                },
-                            }
-                        ]
-                    },
-                )
-            )), "no warning for a resource backend"
-        node = cluster.json("get", "nodes")["items"][0]["metadata"]["name"]
-        create(
-            resource(
-                "v1",
-                "Service",
-                "balanced",
-                {"labels": {"svccontroller.k3s.cattle.io/lbpool": "a"}},
-                spec={"type": "LoadBalancer", "loadBalancerIP": "198.51.100.9", "ports": [{"port": 8000}]},
-            ),
-            resource(
-                "helm.cattle.io/v1",
-                "HelmChartConfig",
-                "traefik",
-                {"namespace": "kube-system"},
-                spec={"valuesContent": "a: b"},
-            ),
-            resource(
-                "storage.k8s.io/v1",
-                "StorageClass",
-                "elsewhere",
-                provisioner="skiff.io/local-path",
-                volumeBindingMode="WaitForFirstConsumer",
-                parameters={"nodePath": "/data"},
-            ),
-            resource(
-                "v1",
-                "PersistentVolumeClaim",
-                "data",
-                {"annotations": {"volume.kubernetes.io/selected-node": node}},
-                spec={
-                    "storageClassName": "elsewhere",
-                    "accessModes": ["ReadWriteOnce"],
-                    "resources": {"requests": {"storage": "1Mi"}},
-                },
-            ),
-        )
-        cluster.kubectl("label", "node", node, "svccontroller.k3s.cattle.io/enablelb=true")
-        for name in "spec.loadBalancerIP", "lbpool", "enablelb", "HelmChart traefik", 'StorageClass "elsewhere"':
-            wait_for(
-                name,
-                lambda: name
-                in cluster.kubectl("get", "events", "-A", "--field-selector=reason=SettingsIgnored").stdout,
-            )
-
-    def refused_paths_do_not_fall_through():
-        create(
-            ingress("a", {NGINX + "use-regex": "true"}, "site"),
-            ingress("b", None, "site", "/admin"),
-            ingress("c", AUTH, "site", "/admin"),
-            ingress("d", AUTH, "site", "/api/(.*)", "ImplementationSpecific"),
-            ingress("e", AUTH, "site", "/pcre/(?!x)", "ImplementationSpecific"),
-        )
-        wait_for("the last Ingress", lambda: get("site", "/pcre/a")[0] == 403)
-        for path in (
-            "/admin",
-            "//admin",
-            "/x//../admin",
-            "/%61dmin",
-            "/admin;x",
-            "/admin%00",
-            "/api/x",
-            "/api/%0a",
-            "/api/%ff",
-        ):
-            assert get("site", path)[0] == 403, f"{path}: {get('site', path)}"
-        assert get("site", "/public")[0] == 200, "other paths are served"
-
-    def entry_points_select_the_port():
-        for name, annotations, tls in (
-            ("web", {"entrypoints": "web"}, False),
-            ("websecure", {"entrypoints": "websecure"}, True),
-            ("tls", {"tls": "true"}, True),
-            ("both", {"entrypoints": "websecure", "tls": "true"}, True),
-        ):
-            warnings = create(ingress(name, {TRAEFIK + "router." + key: value for key, value in annotations.items()}))
-            assert not warnings, warnings
-            wait_for(name, lambda: get(name, tls=tls)[0] == 200)
-            assert get(name, tls=not tls)[0] == 404, f"{name} is served on the other port"
-
-    def host_wide_restrictions_cover_other_ingresses():
-        for name, value in ("auth-tls-secret", "kube-system/ca"), ("server-snippet", "deny all;"):
-            create(ingress(name + "-open", None, name, "/open"), ingress(name, {NGINX + name: value}, name, "/closed"))
-            wait_for(name, lambda: get(name, "/closed")[0] == 403)
-            for path in "/open", "/unmatched":
-                assert get(name, path)[0] == get(name, path, tls=True)[0] == 403, f"{name} does not cover {path}"
-            assert get("pub", "/pub")[0] == 200, "other hosts are served"
-            cluster.kubectl("delete", "ingress", name)
-            wait_for("served without the restriction", lambda: get(name, "/open")[0] == 200)
-
-    def only_built_in_crds_are_updated():
-        def fields(name):
-            return cluster.json("get", "crd", name)["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"][
-                "spec"
-            ]["properties"]
-
-        wait_for("the GatewayClass", lambda: cluster.kubectl("get", "gatewayclass", "skiff", ok=False).returncode == 0)
-        foreign, own = (
-            "gatewayclasses.gateway.networking.k8s.io",
-            "gateways.gateway.networking.k8s.io",
-        )  # in order of installation
-        for name, field in (foreign, "description"), (own, "tls"):
-            path = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/" + field
-            cluster.kubectl("patch", "crd", name, "--type=json", "-p", json.dumps([{"op": "remove", "path": path}]))
-        cluster.kubectl(
-            "annotate", "--overwrite", "crd", foreign, "api-approved.kubernetes.io=https://example.com/pull/1"
-        )
-        cluster.stop()
-        cluster.start()
-        wait_for("spec.tls in the Gateway CRD", lambda: "tls" in fields(own))
-        assert "description" not in fields(foreign), "a CRD from another source was overwritten"
-
-    def restricted_gateway_routes_are_refused():
-        wait_for("the GatewayClass", lambda: cluster.kubectl("get", "gatewayclass", "skiff", ok=False).returncode == 0)
-        version, echo = "gateway.networking.k8s.io/v1", {"name": "echo", "port": 80}
-        filters = [
-            {"type": "ExtensionRef", "extensionRef": {"group": "traefik.io", "kind": "Middleware", "name": "auth"}}
-        ]
-        validation = {"caCertificateRefs": [{"group": "", "kind": "ConfigMap", "name": "ca"}]}
-        warnings = create(
-            resource(
-                version,
-                "Gateway",
-                "g",
-                spec={
-                    "gatewayClassName": "skiff",
-                    "tls": {"frontend": {"default": {"validation": validation}}},
-                    "listeners": [
-                        {"name": "http", "port": 80, "protocol": "HTTP"},
-                        {
-                            "name": "https",
-                            "port": 443,
-                            "protocol": "HTTPS",
-                            "tls": {"certificateRefs": [{"name": "c"}]},
-                        },
-                        {"name": "options", "port": 8443, "protocol": "HTTPS", "tls": {"options": {"a": "b"}}},
-                    ],
-                },
-            ),
-            resource(
-                version,
-                "HTTPRoute",
-                "r",
-                spec={
-                    "parentRefs": [{"name": "g"}],
-                    "hostnames": ["gateway"],
-                    "rules": [
-                        {"matches": [{"path": {"value": "/rule"}}], "filters": filters, "backendRefs": [echo]},
-                        {"matches": [{"path": {"value": "/backend"}}], "backendRefs": [{**echo, "filters": filters}]},
-                        {"backendRefs": [echo]},
-                    ],
-                },
-            ),
-        )
-        wait_for("a rule's filter", lambda: get("gateway", "/rule")[0] == 403)
-        assert get("gateway", "/backend")[0] == 403, "a backend's filter"
-        assert get("gateway", tls=True)[0] == 403, "client certificate validation without a CA"
-        assert get("gateway")[0] == 200, "other rules and listeners are served"
-        check_reported(["Middleware/auth", "tls.options"], warnings, "TrafficRefused")
-        spec = {"parentRefs": [{"kind": "ListenerSet", "name": "later"}], "rules": [{"filters": filters}]}
-        warnings = create(resource(version, "HTTPRoute", "of-set", spec=spec))
-        assert "Middleware/auth" in warnings, "no warning for the route of a ListenerSet"
-
-    return run_steps(
-        "ingress_restrictions",
-        [
-            start,
-            the_matched_path_is_sent,
-            entry_points_select_the_port,
-            restricted_ingresses_are_refused,
-            other_annotations_are_named,
-            service_annotations_fail_closed,
-            refused_paths_do_not_fall_through,
-            host_wide_restrictions_cover_other_ingresses,
-            only_built_in_crds_are_updated,
-            restricted_gateway_routes_are_refused,
-            settings_for_k3s_add_ons_are_named,
-        ],
-        cluster,
+def test_parameters_and_resource_backends_get_a_warning(api):
+    reference = {"kind": "Settings", "name": "a"}
+    spec = {"controller": "skiff.io/ingress", "parameters": reference}
+    assert "spec.parameters" in create_with_warnings(
+        api, manifest("IngressClass", "tuned", "networking.k8s.io/v1", spec=spec)
     )
+    spec = {"controllerName": "skiff.io/gateway", "parametersRef": {"group": "", **reference}}
+    assert "spec.parametersRef" in create_with_warnings(api, gateway_object("GatewayClass", "tuned", **spec))
+    bucket = ingress("bucket")
+    bucket["spec"]["rules"][0]["http"]["paths"][0]["backend"] = {"resource": reference}
+    assert "resource backends" in create_with_warnings(api, bucket)
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+def test_settings_for_k3s_add_ons_are_named(api):
+    api.create(K3S_SETTINGS)
+    api.patch("node", "node", {"metadata": {"labels": {"svccontroller.k3s.cattle.io/enablelb": "true"}}})
+    names = "spec.loadBalancerIP", "lbpool", "enablelb", "HelmChart traefik", 'StorageClass "elsewhere"'
+    wait_for_warning_events(api, "SettingsIgnored", names, namespace=ALL)

@@ -1,90 +1,32 @@
 """In a user namespace, an nftables batch cannot exceed net.core.wmem_max. Many small Services that together do so are all programmed."""
-import json
-import pathlib
-import subprocess
-import sys
+import pytest
 
-import harness
-from harness import check, wait_for
+from common import text_of, wait_equal, wait_for
+from manifests import manifest
+from networks import Network
+from nodes import Server
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = harness.Cluster(flags=["--disable", "kubelet,network,dns,ingress,controllers,scheduler,servicelb"])
 RANGES, RANGE_BYTES = 3800, 40  # source ranges of each Service
-SERVICES = 2 * int(pathlib.Path("/proc/sys/net/core/wmem_max").read_text()) // (RANGES * RANGE_BYTES) + 2
 
 
-def inside(*args, **more):
-    return subprocess.run(
-        ["nsenter", "-t", str(cluster.process.pid), "-n", *args], capture_output=True, text=True, **more
-    )
+@pytest.mark.full
+def test_all_services_are_programmed_again_after_a_flush():
+    def programmed():
+        return server.network.sh("nft -nn list set ip skiff-proxy refused || true").count("198.18.")
 
-
-def kubectl(*args, **more):
-    return inside(str(harness.tools_dir() / "kubectl"), "--kubeconfig", str(cluster.kubeconfig), *args, **more)
-
-
-def all_are_programmed():
-    return inside("nft", "-nn", "list", "set", "ip", "skiff-proxy", "refused").stdout.count("198.18.") == SERVICES
-
-
-def service(n):
-    ranges = [f"{11 + n % 100}.{n // 100}.{i // 128}.{i % 128 * 2}/32" for i in range(RANGES)]
-    return {
-        "apiVersion": "v1",
-        "kind": "Service",
-        "metadata": {"name": f"s{n}"},
-        "spec": {"type": "LoadBalancer", "ports": [{"port": 80}], "loadBalancerSourceRanges": ranges},
-    }
-
-
-def rebuild():
-    script = 'ip link set lo up && exec "$@"'
-    cluster.process = subprocess.Popen(
-        [
-            "unshare",
-            "-Urn",
-            "sh",
-            "-c",
-            script,
-            "sh",
-            cluster.skiff,
-            "server",
-            "--data-dir",
-            cluster.data,
-            *cluster.flags,
-        ],
-        stdout=cluster.log,
-        stderr=cluster.log,
-    )
-    wait_for("the server", lambda: kubectl("get", "--raw=/readyz").stdout == "ok")
-    items = [service(n) for n in range(SERVICES)]
-    created = kubectl(
-        "create", "--validate=false", "-f", "-", input=json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
-    )
-    assert created.returncode == 0, created.stderr
-    items = [
-        {
-            "apiVersion": "v1",
-            "kind": "Service",
-            "metadata": {"name": f"s{n}"},
-            "status": {"loadBalancer": {"ingress": [{"ip": f"198.18.{n // 256}.{n % 256}"}]}},
-        }
-        for n in range(SERVICES)
-    ]
-    applied = kubectl(
-        "apply",
-        "--validate=false",
-        "--server-side",
-        "--subresource=status",
-        "-f",
-        "-",
-        input=json.dumps({"apiVersion": "v1", "kind": "List", "items": items}),
-    )
-    assert applied.returncode == 0, applied.stderr
-    wait_for("the Services", all_are_programmed, 120, 1)
-    inside("nft", "flush", "ruleset", check=True)
-    wait_for("the Services after a flush", all_are_programmed, 120, 1)
-
-
-sys.exit(harness.run_steps("large_batches", [rebuild], cluster))
+    count = 2 * int(text_of("/proc/sys/net/core/wmem_max")) // (RANGES * RANGE_BYTES) + 2
+    server = Server("--disable", "kubelet,network,dns,ingress,controllers,scheduler,servicelb")
+    server.prefix = ["unshare", "-Urn", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
+    wait_for("the server", server.begin().kubeconfig.exists)
+    server.network = Network(f"/proc/{server.process.pid}/ns/net")
+    api = server.wait_until_ready().api
+    for n in range(count):
+        ranges = [f"{11 + n % 100}.{n // 100}.{i // 128}.{i % 128 * 2}/32" for i in range(RANGES)]
+        spec = {"type": "LoadBalancer", "ports": [{"port": 80}], "loadBalancerSourceRanges": ranges}
+        api.create(manifest("Service", f"s{n}", spec=spec))
+    for n in range(count):
+        status = {"loadBalancer": {"ingress": [{"ip": f"198.18.{n // 256}.{n % 256}"}]}}
+        api.apply(manifest("Service", f"s{n}", status=status), subresource="status")
+    wait_equal(programmed, count, seconds=120, pause=1)
+    server.network.nft("flush ruleset")
+    wait_equal(programmed, count, seconds=120, pause=1)

@@ -4,16 +4,14 @@ import ipaddress
 import json
 import socket
 import struct
-import sys
 
-import harness
-from harness import check, wait_for
-from node_network import DUAL_STACK, Node, policy, service, sh
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-node = Node(DUAL_STACK)
-pods = node.pods
+from common import sh, wait_for
+from manifests import network_policy, service
+from networks import DUAL_STACK, Network, add_uplink
+from nodes import Server
+
 GATEWAY, GATEWAY6 = "10.42.0.1", "fd00:42::1"
 BROADCAST, ALL_NODES, LLDP = "ff:ff:ff:ff:ff:ff", "33:33:00:00:00:01", "01:80:c2:00:00:0e"
 IPV4, ARP, IPV6, ALL = 0x0800, 0x0806, 0x86DD, 3
@@ -66,10 +64,10 @@ def gateway_mac():
     return json.loads(sh("ip -j link show skiff0"))[0]["address"]
 
 
-def send(destination, packet, source=None):
-    with pods["attacker"].socket(socket.AF_PACKET, socket.SOCK_RAW) as raw:
+def send(pod, destination, packet, source=None):
+    with pod.socket(socket.AF_PACKET, socket.SOCK_RAW) as raw:
         raw.bind(("eth0", 0))
-        raw.send(mac(destination) + mac(source or pods["attacker"].mac) + struct.pack("!H", packet[0]) + packet[1])
+        raw.send(mac(destination) + mac(source or pod.mac) + struct.pack("!H", packet[0]) + packet[1])
 
 
 def received(receiver, last):
@@ -87,27 +85,31 @@ def received(receiver, last):
     return names - {b"allowed"}
 
 
-def start():
-    node.start()
+@pytest.fixture(scope="module")
+def pods():
+    add_uplink()
+    server = Server(*DUAL_STACK).start_node()
     allowed = [{"ports": [{"port": OPEN_PORT, "protocol": "UDP"}]}]
-    node.apply(
-        policy("victim", "victim", ingress=allowed),
-        policy("attacker", "attacker", policyTypes=["Egress"], egress=allowed),
+    server.api.create(
+        network_policy("victim", "victim", ingress=allowed),
+        network_policy("attacker", "attacker", policyTypes=["Egress"], egress=allowed),
         service("web", "web", [{"port": 80}], clusterIP="10.43.9.1"),
     )
-    node.run_pods(attacker="attacker", victim="victim", web="web")
+    apps = {name: name for name in ("attacker", "victim", "web")}
+    return dict(zip(apps, server.run_pods(**apps)))
 
 
-def ipv6_stays_routed():
+def test_ipv6_stays_routed(pods):
     """The host answers forwarded packets with redirects to a direct path, which is closed."""
     client = pods["victim"]
     for setting in "true", "sysctl -w net.ipv6.conf.eth0.accept_redirects=1":
         client.sh(setting)
-        for attempt in range(5):
-            assert client.get(pods["web"].ip6, timeout=10) == "web", f"connection {attempt}: " + client.sh("ip -6 route show cache")
+        for _ in range(5):
+            assert client.get(pods["web"].ip6, timeout=10) == "web", client.sh("ip -6 route show cache")
 
 
-def nothing_reaches_another_pod():
+@pytest.mark.parametrize("br_netfilter", [0, 1])
+def test_nothing_reaches_another_pod(pods, br_netfilter):
     me, victim, gateway = pods["attacker"], pods["victim"], gateway_mac()
     own_link, victim_link = link_local(me, "eth0"), link_local(victim, "eth0")
     frames = {
@@ -132,21 +134,16 @@ def nothing_reaches_another_pod():
         ),
         "router advertisement": lambda c: (ALL_NODES, ipv6(own_link, "ff02::1", 58, b"\x86" + bytes(15) + c, 2)),
     }
-    for bridge_netfilter in 0, 1:
-        sh(
-            f"sysctl -e -w net.bridge.bridge-nf-call-iptables={bridge_netfilter} net.bridge.bridge-nf-call-ip6tables={bridge_netfilter}"
-        )
-        with victim.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ALL)) as capture:
-            for name, frame in frames.items():
-                send(*frame(CANARY + name.encode()))
-            leaked = received(capture, lambda: send(gateway, udp(me.ip, victim.ip, CANARY + b"allowed", OPEN_PORT)))
-        assert not leaked, f"with br_netfilter={bridge_netfilter}, these arrived: {sorted(leaked)}"
-        wait_for(
-            "a Service", lambda: victim.get("10.43.9.1", 80) == "web" and pods["web"].get("10.43.9.1", 80) == "web"
-        )
+    for tables in "iptables", "ip6tables":
+        sh(f"sysctl -e -w net.bridge.bridge-nf-call-{tables}={br_netfilter}")
+    with victim.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ALL)) as capture:
+        for name, frame in frames.items():
+            send(me, *frame(CANARY + name.encode()))
+        assert not received(capture, lambda: send(me, gateway, udp(me.ip, victim.ip, CANARY + b"allowed", OPEN_PORT)))
+    wait_for("a Service", lambda: victim.get("10.43.9.1", 80) == pods["web"].get("10.43.9.1", 80) == "web")
 
 
-def nothing_spoofed_reaches_the_host():
+def test_nothing_spoofed_reaches_the_host(pods):
     me, other, gateway = pods["attacker"], pods["web"], gateway_mac()
     with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as server:
         server.bind(("::", OPEN_PORT))
@@ -156,40 +153,22 @@ def nothing_spoofed_reaches_the_host():
                 udp(other.ip6, GATEWAY6, CANARY + b"IPv6", OPEN_PORT),
                 udp(link_local(me, "eth0"), "ff02::1", CANARY + b"link-local", OPEN_PORT),
             ):
-                send(destination, packet)
-                send(destination, tagged(packet, 0x8100, 0x8100))
-        leaked = received(server, lambda: send(gateway, udp(me.ip, GATEWAY, CANARY + b"allowed", OPEN_PORT)))
-    assert not leaked, f"these arrived: {sorted(leaked)}"
+                send(me, destination, packet)
+                send(me, destination, tagged(packet, 0x8100, 0x8100))
+        assert not received(server, lambda: send(me, gateway, udp(me.ip, GATEWAY, CANARY + b"allowed", OPEN_PORT)))
 
 
-def traffic_cannot_be_redirected():
-    me, web, gateway = pods["attacker"], pods["web"], gateway_mac()
-    wait_for("the neighbor entries", lambda: node.host.get(web.ip) and node.host.get(web.ip6))
+def test_traffic_cannot_be_redirected(pods):
+    me, web, gateway, node = pods["attacker"], pods["web"], gateway_mac(), Network()
+    wait_for("the neighbor entries", lambda: node.get(web.ip) and node.get(web.ip6))
     override = b"\x88\0\0\0\x20\0\0\0" + ip(web.ip6) + b"\2\1" + mac(me.mac)
-    with me.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ALL)) as capture, socket.socket(
-        socket.AF_INET6, socket.SOCK_DGRAM
-    ) as host:
+    host = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
+    with host, me.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ALL)) as capture:
         for destination in gateway, BROADCAST, LLDP:
-            send(destination, udp(me.ip, GATEWAY, b"learn"), source=web.mac)
-            send(destination, arp(me.mac, web.ip, GATEWAY))
-            send(destination, tagged(arp(me.mac, web.ip, GATEWAY), 0x8100, 0x8100))
-            send(destination, ipv6(me.ip6, GATEWAY6, 58, override, 2))
+            send(me, destination, udp(me.ip, GATEWAY, b"learn"), source=web.mac)
+            send(me, destination, arp(me.mac, web.ip, GATEWAY))
+            send(me, destination, tagged(arp(me.mac, web.ip, GATEWAY), 0x8100, 0x8100))
+            send(me, destination, ipv6(me.ip6, GATEWAY6, 58, override, 2))
         for address in "::ffff:" + web.ip, web.ip6:
             host.sendto(CANARY + address.encode(), (address, OPEN_PORT))
-        stolen = received(capture, lambda: host.sendto(CANARY + b"allowed", (me.ip6, OPEN_PORT)))
-    assert not stolen, f"the attacker received traffic for {sorted(stolen)}"
-
-
-sys.exit(
-    harness.run_steps(
-        "pod_frames",
-        [
-            start,
-            ipv6_stays_routed,
-            nothing_reaches_another_pod,
-            nothing_spoofed_reaches_the_host,
-            traffic_cannot_be_redirected,
-        ],
-        node,
-    )
-)
+        assert not received(capture, lambda: host.sendto(CANARY + b"allowed", (me.ip6, OPEN_PORT)))

@@ -1,138 +1,119 @@
 """--pod-network wireguard on three machines, one behind NAT, with a packet capture between them."""
-import json
+import contextlib
 import socket
-import subprocess
 
-import harness
-from harness import check, wait_for
-from multinode import SKIFF, TestCluster, run
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
+from clusters import Cluster
+from common import SKIFF, run, sh, wait_for
+from manifests import PORT, demo_pod, service
 
-if subprocess.run(["ip", "link", "add", "probe", "type", "wireguard"], capture_output=True).returncode != 0:
-    harness.skip("this kernel has no WireGuard: ./dev vm wireguard runs the test under one that has")
-
-testbed = TestCluster(agents="b", behind_nat="c", flags=["--cluster-cidr", "10.42.0.0/16,fd00:42::/56"])
-a, b, c = (testbed.servers[name] for name in "abc")
+pytestmark = pytest.mark.isolated
 SECRET = "for-your-eyes-only"
-JOIN = ["--server", f"https://{a.ip}:6443"]
-pods = {}  # each node's pod addresses, in URL form
+WIREGUARD = "--pod-network", "wireguard"
 
 
-def reaches(node, other):
-    return all(
-        f"on-{other}"
-        in a.kubectl(
-            "exec", f"on-{node}", "--", "/skiff", "demo", "get", f"http://{address}:8080/?{SECRET}", ok=False
-        ).stdout
-        for address in pods[other]
-    )
+@pytest.fixture
+def cluster():
+    if run("ip", "link", "add", "probe", "type", "wireguard", ok=False).returncode != 0:
+        pytest.skip("this kernel has no WireGuard: ./dev vm wireguard runs the test under one that has")
+    return Cluster("--cluster-cidr", "10.42.0.0/16,fd00:42::/56", servers="a", agents="b", behind_nat="c")
 
 
-def capture_packets(send_traffic):
-    """Returns the packets on the link of node a during send_traffic()."""
-    every_protocol = 3
+def start(cluster, *flags):
+    """Starts a and b, each with a pod."""
+    api = cluster["a"].start_node(*flags).api
+    for name in "bc":
+        cluster[name].flags += cluster.join_flags("--agent")
+    cluster["b"].begin(*flags)
+    for name in "ab":
+        start_pod(api, name)
+    wait_for("pod traffic", lambda: reaches(api, "a", "b"))
+    return api
+
+
+def start_pod(api, node):
+    api.wait_condition("node", node)
+    api.create(demo_pod(f"on-{node}", nodeName=node))
+    api.wait_ready(f"on-{node}")
+
+
+def addresses(api, node):
+    return [one["ip"] for one in api.get("pod", f"on-{node}")["status"]["podIPs"]]
+
+
+def reaches(api, node, other, known_addresses=None):
+    v4, v6 = known_addresses or addresses(api, other)
+    urls = (f"http://{host}:{PORT}/?{SECRET}" for host in (v4, f"[{v6}]"))
+    return all(f"on-{other}" in api.exec(f"on-{node}", "/skiff", "demo", "get", url, ok=False).stdout for url in urls)
+
+
+@contextlib.contextmanager
+def capture(node):
+    """Yields a buffer that, after the block, holds the packets on the node's link."""
+    every_protocol, packets = 3, bytearray()
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(every_protocol)) as sock:
-        sock.bind((a.link, 0))
-        sock.setblocking(False)
-        send_traffic()
-        packets = b""
-        try:
+        sock.bind((node.link, 0))
+        yield packets
+        with contextlib.suppress(BlockingIOError):
             while True:
-                packets += sock.recv(65536)
-        except BlockingIOError:
-            return packets
+                packets += sock.recv(65536, socket.MSG_DONTWAIT)
 
 
-def key_of(node):
-    return json.loads(a.kubectl("get", "node", node, "-o", "json").stdout)["metadata"]["annotations"].get(
-        "skiff.io/wireguard-key"
-    )
+def key_of(api, node):
+    return api.get("node", node)["metadata"]["annotations"].get("skiff.io/wireguard-key")
 
 
-def a_plain_network_can_be_read():
-    a.start()
-    JOIN.extend(["--token", testbed.command("token", "create", "--agent").stdout.strip()])
-    b.begin(*JOIN)
-    for node in "ab":
-        start_pod(node)
-    wait_for("a way", lambda: reaches("a", "b"))
-    assert SECRET.encode() in capture_packets(lambda: reaches("a", "b")), "the listener hears nothing"
+def is_readable(a):
+    with capture(a) as packets:
+        assert reaches(a.api, "a", "b")
+    return SECRET.encode() in packets
 
 
-def start_pod(node):
-    wait_for(f"node {node}", lambda: " Ready" in a.kubectl("get", "node", node, ok=False).stdout)
-    a.kubectl("run", f"on-{node}", "--image=skiff/demo", "--overrides=" + json.dumps({"spec": {"nodeName": node}}))
-    a.kubectl("wait", "--for=condition=Ready", f"pod/on-{node}")
-    v4, v6 = a.kubectl("get", "pod", f"on-{node}", "-o", "jsonpath={.status.podIPs[*].ip}").stdout.split()
-    pods[node] = [v4, f"[{v6}]"]
-
-
-def a_node_without_a_key_is_sent_nothing():
-    run(
-        "ip", "-n", a.space, "route", "add", "default", "via", b.ip
-    )  # where packets without a better route would leak to
-    a.stop()
-    a.start("--pod-network", "wireguard")
-    wait_for("a's key", lambda: key_of("a"))
-    packets = capture_packets(lambda: check(not reaches("a", "b"), "b is reached in the clear"))
-    assert socket.inet_aton(pods["a"][0]) + socket.inet_aton(pods["b"][0]) not in packets, "a packet between pods was on the wire"
-    output = subprocess.run(
-        ["ip", "netns", "exec", a.space, SKIFF, "check", "network", "--kubeconfig", str(a.data / "kubeconfig")],
-        capture_output=True,
-        text=True,
-    ).stdout
+def check_that_b_is_sent_nothing(a):
+    wait_for("a's key", lambda: key_of(a.api, "a"))
+    wait_for("exec", lambda: reaches(a.api, "a", "a"))
+    with capture(a) as packets:
+        assert not reaches(a.api, "a", "b")
+    assert b"".join(socket.inet_aton(addresses(a.api, name)[0]) for name in "ab") not in packets
+    output = run(*a.prefix, SKIFF, "check", "network", "--kubeconfig", a.kubeconfig, ok=False).stdout
     assert "node b cannot reach nodes that use WireGuard" in output
 
 
-def wireguard_traffic_is_encrypted():
+def test_a_cluster_moves_to_wireguard_and_sends_no_more_plain_text(cluster):
+    a, b, c = cluster
+    api = start(cluster)
+    assert is_readable(a)
+    a.network.sh(f"ip route add default via {b.ip}")  # where packets without a better route would leak to
+    check_that_b_is_sent_nothing(a.restart(*WIREGUARD))
     b.stop()
-    b.begin(*JOIN, "--pod-network", "wireguard")
-    wait_for("a way", lambda: reaches("a", "b") and reaches("b", "a"), 60)
-    assert SECRET.encode() not in capture_packets(lambda: check(reaches("a", "b"), "no answer")), "it can be read"
+    b.begin(*WIREGUARD)
+    wait_for("pod traffic", lambda: reaches(api, "a", "b") and reaches(api, "b", "a"))
+    assert not is_readable(a)
+    api.create(service("on-b", "on-b", [{"port": PORT, "nodePort": 30080}], type="NodePort"))
+    wait_for("a node port", lambda: "on-b" in sh(f"curl -sm3 http://{a.ip}:30080/", ok=False))
+    c.begin()
+    start_pod(api, "c")
+    wait_for("a new agent behind NAT to follow the cluster", lambda: reaches(api, "b", "c") and reaches(api, "c", "a"))
 
 
-def node_ports_work_over_wireguard():
-    a.kubectl("expose", "pod", "on-b", "--type=NodePort", "--port=8080")
-    port = a.kubectl("get", "service", "on-b", "-o", "jsonpath={.spec.ports[0].nodePort}").stdout
-    wait_for(
-        "an answer",
-        lambda: "on-b"
-        in subprocess.run(["curl", "-sm3", f"http://{a.ip}:{port}/"], capture_output=True, text=True).stdout,
-    )
-
-
-def a_new_agent_follows_the_cluster_from_behind_nat():
-    c.begin(*JOIN)
-    start_pod("c")
-    wait_for("ways", lambda: reaches("b", "c") and reaches("c", "a"), 60)
-
-
-def a_restart_keeps_the_key_and_a_lost_link_comes_back():
-    before = key_of("b")
+@pytest.mark.full
+def test_a_restart_keeps_the_key_and_a_lost_link_comes_back(cluster):
+    api, b = start(cluster, *WIREGUARD), cluster["b"]
+    before = key_of(api, "b")
     b.kill()
-    assert reaches("a", "b"), "pods stop talking with their agent"
-    b.begin(*JOIN, "--pod-network", "wireguard")
-    wait_for("the agent", lambda: reaches("b", "a"), 60)
-    assert key_of("b") == before, "another key"
-    run("ip", "-n", b.space, "link", "del", "skiff-wg")
-    wait_for("a new key", lambda: key_of("b") != before and reaches("a", "b"), 60)
+    assert reaches(api, "a", "b"), "pod traffic stops with the agent"
+    b.begin(*WIREGUARD)
+    wait_for("the agent", lambda: reaches(api, "b", "a"))
+    assert key_of(api, "b") == before
+    b.network.sh("ip link del skiff-wg")
+    wait_for("a new key", lambda: key_of(api, "b") != before and reaches(api, "a", "b"))
 
 
-def a_removed_node_is_no_peer():
-    b.stop()
-    a.kubectl("delete", "node", "b")
-    wait_for("no way", lambda: not reaches("a", "b"))
-
-
-STEPS = [
-    a_plain_network_can_be_read,
-    a_node_without_a_key_is_sent_nothing,
-    wireguard_traffic_is_encrypted,
-    node_ports_work_over_wireguard,
-    a_new_agent_follows_the_cluster_from_behind_nat,
-    a_restart_keeps_the_key_and_a_lost_link_comes_back,
-    a_removed_node_is_no_peer,
-]
-raise SystemExit(harness.run_steps("wireguard", STEPS, testbed))
+@pytest.mark.full
+def test_a_removed_node_is_no_peer(cluster):
+    api = start(cluster, *WIREGUARD)
+    known = addresses(api, "b")
+    cluster["b"].stop()
+    api.delete("node", "b")
+    wait_for("the end of its traffic", lambda: not reaches(api, "a", "b", known))

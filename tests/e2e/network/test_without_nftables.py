@@ -1,32 +1,26 @@
 """The userspace proxy on a host without nftables: TCP, UDP, session affinity, and no traffic to
 unready endpoints."""
-import collections
-import json
 import socket
-import subprocess
 import threading
-import time
 
-import harness
-from harness import check, wait_for
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = harness.Cluster(flags=["--proxy-mode", "userspace"])
+from common import sh, wait_equal, wait_for
+from ingress_fixtures import endpoint_slice
+from manifests import manifest
+from networks import exchange, traffic
+from nodes import Server
 
 HERE = "10.42.0.1"  # the node's address on the pods' bridge: endpoints are servers in this process
 PORTS = (9001, 9002)
 TCP, STICKY, UDP, EMPTY = "10.43.9.1", "10.43.9.2", "10.43.9.3", "10.43.9.4"
-request_counts = collections.Counter()  # by port
 
 
 def serve_tcp(port):
     server = socket.create_server((HERE, port), backlog=100)
     while True:
-        client = server.accept()[0]
-        request_counts[port] += 1
-        client.sendall(str(port).encode())
-        client.close()
+        with server.accept()[0] as client:
+            client.sendall(str(port).encode())
 
 
 def serve_udp(port):
@@ -37,27 +31,11 @@ def serve_udp(port):
 
 
 def service(name, address, protocol="TCP", **more):
-    return {
-        "apiVersion": "v1",
-        "kind": "Service",
-        "metadata": {"name": name},
-        "spec": {"clusterIP": address, "ports": [{"port": 80, "protocol": protocol}], **more},
-    }
+    return manifest("Service", name, spec={"clusterIP": address, "ports": [{"port": 80, "protocol": protocol}], **more})
 
 
-def endpoint(of, port, ready=True, protocol="TCP"):
-    return {
-        "apiVersion": "discovery.k8s.io/v1",
-        "kind": "EndpointSlice",
-        "addressType": "IPv4",
-        "metadata": {"name": f"{of}-{port}", "labels": {"kubernetes.io/service-name": of}},
-        "ports": [{"name": "", "port": port, "protocol": protocol}],
-        "endpoints": [{"addresses": [HERE], "conditions": {"ready": ready}}],
-    }
-
-
-def apply(*objects):
-    cluster.kubectl("apply", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
+def endpoint(of, port, ready=True):
+    return endpoint_slice(of, [HERE], port, f"-{port}", ready, protocol="UDP" if of == "udp" else "TCP")
 
 
 def request(address):
@@ -69,98 +47,63 @@ def request(address):
         return 0
 
 
-def request_udp(client):
-    client.settimeout(1)
-    try:
-        client.sendto(b"?", (UDP, 80))
-        return int(client.recv(10))
-    except OSError:
-        return 0
+def request_udp(timeout=1, client=None):
+    return int(exchange(client or socket.socket(type=socket.SOCK_DGRAM), (UDP, 80), timeout=timeout) or 0)
 
 
-def services_route_to_all_endpoints():
-    cluster.start()
-    cluster.wait_for_node()
+@pytest.fixture(scope="module", autouse=True)
+def server():
+    server = Server("--proxy-mode", "userspace").start_node()
     for port in PORTS:
         for serve in (serve_tcp, serve_udp):
             threading.Thread(target=serve, args=(port,), daemon=True).start()
-    apply(
+    server.api.create(
         service("tcp", TCP),
         service("sticky", STICKY, sessionAffinity="ClientIP"),
         service("udp", UDP, "UDP"),
         service("empty", EMPTY),
-        *(endpoint(name, port) for name in ("tcp", "sticky") for port in PORTS),
-        *(endpoint("udp", port, protocol="UDP") for port in PORTS),
+        *(endpoint(name, port) for name in ("sticky", "udp", "tcp") for port in PORTS),
     )
-    wait_for("both answer", lambda: {request(TCP) for _ in range(30)} == set(PORTS))
-    wait_for("with affinity one does", lambda: request(STICKY))
-    assert len({request(STICKY) for _ in range(30)}) == 1, "a client is led elsewhere in spite of affinity"
-    try:
-        socket.create_connection((EMPTY, 80), 3).close()
-        assert False, "somebody answers for a service without endpoints"
-    except ConnectionRefusedError:
-        pass
+    wait_for("the Services", lambda: request(TCP) and request(STICKY) and request_udp())
+    wait_equal(lambda: {request(TCP) for _ in range(30)}, set(PORTS))
+    return server
 
 
-def udp_flows_leave_removed_endpoints():
-    client = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-    first = wait_for("an answer", lambda: request_udp(client))
-    assert {request_udp(client) for _ in range(10)} == {first}, "a client's datagrams go here and there"
-    apply(endpoint("udp", first, ready=False, protocol="UDP"))
-    wait_for("the other answers", lambda: request_udp(client) == sum(PORTS) - first)
+def test_affinity_keeps_a_client_at_one_endpoint():
+    first = wait_for("an answer", lambda: request(STICKY))
+    assert {request(STICKY) for _ in range(30)} == {first}
 
 
-def the_link_to_service_ips_is_restored():
-    for command in (
-        "link del skiff-services",
-        "link set skiff-services down",
-        "addr flush dev skiff-services",
-        f"route del {TCP}",
-    ):
-        before = cluster.log_file.read_text().count("restored the link")
-        subprocess.run(["ip", *command.split()], check=True)
-        wait_for(
-            f"the repair after ip {command}", lambda: cluster.log_file.read_text().count("restored the link") > before
-        )
-        wait_for("TCP and UDP", lambda: request(TCP) and request_udp(socket.socket(socket.AF_INET, socket.SOCK_DGRAM)))
+def test_a_service_without_endpoints_refuses_connections():
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection((EMPTY, 80), 3)
 
 
-def no_request_is_lost_or_misrouted():
-    responses, over = [], threading.Event()
-
-    def visit():
-        while not over.is_set():
-            responses.append(request(TCP))
-            time.sleep(0.002)
-
-    traffic = [threading.Thread(target=visit) for _ in range(4)]
-    for thread in traffic:
-        thread.start()
-    try:
-        for port in PORTS * 2:
-            apply(endpoint("tcp", port, ready=False))
-            wait_for("the removal of the endpoint", lambda: all(request(TCP) != port for _ in range(100)))
-            before = request_counts[port]
-            time.sleep(1)
-            assert request_counts[port] == before, f"{request_counts[port] - before} requests for an endpoint that is not ready"
-            apply(endpoint("tcp", port))
-            wait_for("the return of the endpoint", lambda: any(request(TCP) == port for _ in range(10)))
-    finally:
-        over.set()
-        for thread in traffic:
-            thread.join()
-    assert len(responses) > 100 and all(responses), f"{responses.count(0)} of {len(responses)} requests had no answer"
-
-
-raise SystemExit(
-    harness.run_steps(
-        "without_nftables",
-        [
-            services_route_to_all_endpoints,
-            the_link_to_service_ips_is_restored,
-            udp_flows_leave_removed_endpoints,
-            no_request_is_lost_or_misrouted,
-        ],
-        cluster,
-    )
+@pytest.mark.parametrize(
+    "damage",
+    ["link del skiff-services", "link set skiff-services down", "addr flush dev skiff-services", f"route del {TCP}"],
 )
+def test_the_link_to_service_ips_is_restored(server, damage):
+    before = server.log().count("restored the link")
+    sh("ip " + damage)
+    wait_for("the repair", lambda: server.log().count("restored the link") > before)
+    wait_for("TCP and UDP", lambda: request(TCP) and request_udp())
+
+
+def test_udp_flows_leave_removed_endpoints(server):
+    client = socket.socket(type=socket.SOCK_DGRAM)
+    first = wait_for("an answer", lambda: request_udp(client=client))
+    assert {request_udp(10, client) for _ in range(10)} == {first}
+    server.api.apply(endpoint("udp", first, ready=False))
+    wait_equal(lambda: request_udp(client=client), sum(PORTS) - first)
+
+
+@pytest.mark.full
+def test_no_request_is_lost_or_misrouted(server):
+    with traffic(lambda: request(TCP) in PORTS, True, threads=4, pause=0.002):
+        for port in PORTS * 2:
+            server.api.apply(endpoint("tcp", port, ready=False))
+            wait_for("the removal of the endpoint", lambda: all(request(TCP) != port for _ in range(100)))
+            assert {request(TCP) for _ in range(500)} == set(PORTS) - {port}
+            server.api.apply(endpoint("tcp", port))
+            wait_for("the return of the endpoint", lambda: any(request(TCP) == port for _ in range(10)))

@@ -1,15 +1,14 @@
 """Scheduler customization: KubeSchedulerConfiguration profiles, an extender and a second scheduler,
 with explanations from `skiff why`."""
-import http.server
-import json
-import sys
-import threading
+import types
 
-import harness
-from harness import Cluster, check, wait_for
+import pytest
 
-harness.fetch_kubectl()
-harness.enter_namespace()
+from api import condition
+from common import SKIFF, run
+from manifests import demo_pod, manifest
+from networks import serve_json
+from nodes import Server
 
 CONFIG = """
 apiVersion: kubescheduler.config.k8s.io/v1
@@ -36,161 +35,107 @@ extenders:
   nodeCacheCapable: true
   managedResources: [{name: example.com/licence, ignoredByScheduler: true}]
 """
-
-POD = """
-apiVersion: v1
-kind: Pod
-metadata: {name: NAME}
-spec:
-  schedulerName: SCHEDULER
-  terminationGracePeriodSeconds: 0
-  containers: [{name: c, image: skiff/demo, resources: RESOURCES}]
-"""
+LICENSED = {"resources": {"limits": {"example.com/licence": 1}}}
 
 
-class Licences(http.server.BaseHTTPRequestHandler):
-    """An extender: nodes fit as long as it has licences."""
+def configured(config):
+    server = Server(name="node")
+    server.flags += ["--scheduler-config", server.write("scheduler.yaml", config)]
+    return server
 
-    left = 0
-    agrees_to_victims = False
 
-    def do_POST(self):
-        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+@pytest.fixture(scope="module")
+def server(extender):
+    return configured(CONFIG).start_node()
+
+
+@pytest.fixture(scope="module")
+def extender():
+    """Nodes fit as long as it has licences."""
+    state = types.SimpleNamespace(has_licences=False, agrees_to_victims=False)
+
+    def respond(path, body):
         names = body.get("NodeNames")
-        if self.path.endswith("/preempt"):
-            response = {"NodeNameToMetaVictims": body["NodeNameToMetaVictims"] if Licences.agrees_to_victims else {}}
-        elif self.path.endswith("/prioritize"):
-            response = [{"Host": name, "Score": 10} for name in names]
-        elif Licences.left > 0:
-            response = {"NodeNames": names, "Error": ""}
-        else:
-            response = {"NodeNames": [], "FailedNodes": {name: "no licence is left" for name in names}, "Error": ""}
-        text = json.dumps(response).encode()
-        self.send_response(200)
-        self.send_header("Content-Type", "application/json")
-        self.send_header("Content-Length", str(len(text)))
-        self.end_headers()
-        self.wfile.write(text)
+        if path.endswith("/preempt"):
+            return {"NodeNameToMetaVictims": body["NodeNameToMetaVictims"] if state.agrees_to_victims else {}}
+        if path.endswith("/prioritize"):
+            return [{"Host": name, "Score": 10} for name in names]
+        if state.has_licences:
+            return {"NodeNames": names, "Error": ""}
+        return {"NodeNames": [], "FailedNodes": {name: "no licence is left" for name in names}, "Error": ""}
 
-    def log_message(self, *_):
-        pass
+    serve_json("127.0.0.1", 18888, respond)
+    return state
 
 
-cluster = Cluster()
-config = cluster.data / "scheduler.yaml"
-config.write_text(CONFIG)
-cluster.flags = ["--scheduler-config", str(config)]
-
-
-def run(name, scheduler="default-scheduler", resources="{}", more=""):
-    text = POD.replace("NAME", name).replace("SCHEDULER", scheduler).replace("RESOURCES", resources)
-    cluster.kubectl("apply", "-f", "-", stdin=text + more)
-
-
-def node_of(name):
-    return cluster.json("get", "pod", name)["spec"].get("nodeName")
-
-
-def unschedulable_message(name):
-    conditions = cluster.json("get", "pod", name)["status"].get("conditions", [])
-    return next((c.get("message", "") for c in conditions if c["type"] == "PodScheduled"), "")
-
-
-def why(name, *flags):
-    return cluster.skiff_command(
-        "why", name, *flags, "--kubeconfig", str(cluster.kubeconfig), "--scheduler-config", str(config)
+@pytest.fixture
+def why(server, api):
+    return lambda *args: run(
+        SKIFF, "why", *args, "-n", api.namespace, "--kubeconfig", server.kubeconfig, *server.flags
     ).stdout
 
 
-def start():
-    server = http.server.ThreadingHTTPServer(("127.0.0.1", 18888), Licences)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    cluster.start()
-    wait_for(
-        "the service account", lambda: cluster.kubectl("get", "serviceaccount", "default", ok=False).returncode == 0
-    )
-    wait_for("a node", lambda: cluster.json("get", "nodes")["items"])
+def wait_until_placed(api, name):
+    api.wait("pod", name, lambda pod: pod["spec"]["nodeName"] == "node")
 
 
-def profiles_have_their_own_rules():
-    run("plain")
-    run("packed", "packed")
-    wait_for("the plain pod's node", lambda: node_of("plain"))
-    wait_for("the reason", lambda: "scheduler-enforced node affinity" in unschedulable_message("packed"))
+def wait_for_reason(api, name, text):
+    api.wait("pod", name, lambda pod: text in condition(pod, "PodScheduled")["message"])
+
+
+def retry(api, name):
+    """A change in the extender causes no cluster event."""
+    api.patch("pod", name, {"metadata": {"labels": {"try": "again"}}})
+
+
+def test_profiles_have_their_own_rules(api, why):
+    api.create(demo_pod("plain"), demo_pod("packed", schedulerName="packed"))
+    wait_until_placed(api, "plain")
+    wait_for_reason(api, "packed", "scheduler-enforced node affinity")
     assert "NodeAffinity" in why("packed")
-    node = node_of("plain")
-    cluster.kubectl("label", "node", node, "packed=yes")
-    wait_for("the packed pod's node", lambda: node_of("packed") == node)
+    api.patch("node", "node", {"metadata": {"labels": {"packed": "yes"}}})
+    wait_until_placed(api, "packed")
     # Without the flag, the scheduling is left out while the pod has another problem.
-    text = why("packed", "--all-nodes")
-    assert f"is on {node}" in text
+    assert "is on node" in why("packed", "--all-nodes")
 
 
-def explains_an_unschedulable_pod():
-    run("big", resources="{requests: {cpu: '1000'}}")
-    wait_for("the reason", lambda: "Insufficient cpu" in unschedulable_message("big"))
-    text = why("big")
-    assert "Insufficient cpu (the pod requests 1k cpu" in text
+def test_why_explains_an_unschedulable_pod(api, why):
+    api.create(demo_pod("big", {"resources": {"requests": {"cpu": "1000"}}}))
+    wait_for_reason(api, "big", "Insufficient cpu")
+    assert "Insufficient cpu (the pod requests 1k cpu" in why("big")
 
 
-def an_extender_affects_placement():
-    run("licensed", resources="{requests: {example.com/licence: 1}, limits: {example.com/licence: 1}}")
-    wait_for("the reason", lambda: "no licence is left" in unschedulable_message("licensed"))
-    Licences.left = 1
-    # The new licence causes no cluster event, so a pod update triggers the retry.
-    cluster.kubectl("label", "pod", "licensed", "try=again")
-    wait_for("the licensed pod's node", lambda: node_of("licensed"))
+def test_an_extender_affects_placement(api, extender):
+    extender.has_licences = False
+    api.create(demo_pod("licensed", LICENSED))
+    wait_for_reason(api, "licensed", "no licence is left")
+    extender.has_licences = True
+    retry(api, "licensed")
+    wait_until_placed(api, "licensed")
 
 
-def an_extender_agrees_to_victims_or_not():
-    cluster.kubectl("create", "priorityclass", "high", "--value=10")
-    port = ", ports: [{containerPort: 80, hostPort: 18080}]"
-    run("victim", resources="{}" + port)
-    wait_for("the victim's node", lambda: node_of("victim"))
-    run("urgent", resources="{limits: {example.com/licence: 1}}" + port, more="  priorityClassName: high\n")
-    wait_for("the reason", lambda: "No victims that the extenders agree to" in unschedulable_message("urgent"))
-    assert node_of("victim"), "the victim has gone all the same"
-    Licences.agrees_to_victims = True
-    cluster.kubectl("label", "pod", "urgent", "try=again")
-    wait_for("the urgent pod's node", lambda: node_of("urgent"))
+def test_an_extender_agrees_to_victims_or_not(api, extender):
+    extender.has_licences, extender.agrees_to_victims = True, False
+    port = {"ports": [{"containerPort": 80, "hostPort": 18080}]}
+    api.create(manifest("PriorityClass", "high", "scheduling.k8s.io/v1", value=10), demo_pod("victim", port))
+    wait_until_placed(api, "victim")
+    api.create(demo_pod("urgent", {**LICENSED, **port}, priorityClassName="high"))
+    wait_for_reason(api, "urgent", "No victims that the extenders agree to")
+    assert api.find("pod", "victim")
+    extender.agrees_to_victims = True
+    retry(api, "urgent")
+    wait_until_placed(api, "urgent")
 
 
-def another_scheduler_places_its_pods():
-    run("foreign", "mine")
-    node = node_of("plain")
-    binding = {
-        "apiVersion": "v1",
-        "kind": "Binding",
-        "metadata": {"name": "foreign"},
-        "target": {"apiVersion": "v1", "kind": "Node", "name": node},
-    }
-    assert node_of("foreign") is None, "somebody else has placed it"
-    cluster.kubectl(
-        "create", "--raw", "/api/v1/namespaces/default/pods/foreign/binding", "-f", "-", stdin=json.dumps(binding)
-    )
-    wait_for("the pod", lambda: node_of("foreign") == node)
+def test_another_scheduler_places_its_pods(api):
+    api.create(demo_pod("foreign", schedulerName="mine"), demo_pod("later"))
+    wait_until_placed(api, "later")
+    assert "nodeName" not in api.get("pod", "foreign")["spec"]
+    binding = manifest("Binding", "foreign", target={"apiVersion": "v1", "kind": "Node", "name": "node"})
+    api.expect(201, "POST", api.path("pod", "foreign", subresource="binding"), binding)
+    wait_until_placed(api, "foreign")
 
 
-def a_wrong_configuration_is_one_line():
-    config.write_text(CONFIG.replace("MostAllocated", "Best"))
-    done = cluster.skiff_command(
-        "server", "--data-dir", str(cluster.data / "other"), "--scheduler-config", str(config), ok=False, timeout=20
-    )
-    assert done.returncode == 1 and "unknown type Best" in done.stderr and done.stderr.count("\n") == 1, done.stderr
-
-
-sys.exit(
-    harness.run_steps(
-        "scheduling",
-        [
-            start,
-            profiles_have_their_own_rules,
-            explains_an_unschedulable_pod,
-            an_extender_affects_placement,
-            an_extender_agrees_to_victims_or_not,
-            another_scheduler_places_its_pods,
-            a_wrong_configuration_is_one_line,
-        ],
-        cluster,
-    )
-)
+def test_a_wrong_configuration_is_one_line():
+    done = run(*configured(CONFIG.replace("MostAllocated", "Best")).command_line(), ok=False)
+    assert done.returncode == 1 and "unknown type Best" in done.stderr and done.stderr.count("\n") == 1

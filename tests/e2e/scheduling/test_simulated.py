@@ -1,148 +1,78 @@
 """Simulated nodes beside a real one, and a whole cluster in virtual time."""
-import json
-import sys
-import tempfile
+import pytest
 
-import harness
-from harness import Cluster, check, wait_for
+from api import ApiError, is_ready
+from common import ROOT, SKIFF, run
+from manifests import deployment, manifest
+from nodes import Server
 
-harness.fetch_kubectl()
-harness.enter_namespace()
-cluster = Cluster(flags=["--sim-nodes", "50"])
+SIMULATED, REGION = "skiff.io/simulated", {"topology.kubernetes.io/region": "sim"}
 
 
-def ready_nodes():
-    lines = cluster.kubectl("get", "nodes", "--no-headers").stdout.splitlines()
-    return len([line for line in lines if " Ready " in line])
+@pytest.fixture(scope="module")
+def server():
+    server = Server(name="node").start("--sim-nodes", "50")
+    wait_for_nodes(server.api, 51, ["false"])
+    return server
 
 
-def fifty_nodes_are_ready():
-    cluster.start()
-    wait_for("51 nodes", lambda: ready_nodes() == 51)
+def wait_for_nodes(api, ready, taint_values):
+    def holds(nodes):
+        values = [t["value"] for node in nodes for t in node["spec"].get("taints", []) if t["key"] == SIMULATED]
+        return sum(map(is_ready, nodes)) == ready and values == taint_values
+
+    api.wait_list("node", holds)
 
 
-def a_deployment_spreads_over_them():
-    pod = {
-        "nodeSelector": {"topology.kubernetes.io/region": "sim"},
-        "containers": [{"name": "c", "image": "not/there:1", "resources": {"requests": {"cpu": "16"}}}],
-    }
-    labels = {"app": "big"}
-    cluster.kubectl(
-        "apply",
-        "-f",
-        "-",
-        stdin=json.dumps(
-            {
-                "apiVersion": "apps/v1",
-                "kind": "Deployment",
-                "metadata": {"name": "big"},
-                "spec": {
-                    "replicas": 100,
-                    "selector": {"matchLabels": labels},
-                    "template": {"metadata": {"labels": labels}, "spec": pod},
-                },
-            }
-        ),
+def nodes_of(api, name, replicas, **fields):
+    """Runs a Deployment, and returns the node of each pod."""
+    api.create(deployment(name, replicas=replicas, **fields))
+    api.wait_rollout("deployment", name)
+    return [pod["spec"]["nodeName"] for pod in api.list("pod", labelSelector=f"app={name}")]
+
+
+def test_a_deployment_spreads_over_them(api):
+    container = {"resources": {"requests": {"cpu": "16"}}}
+    nodes = nodes_of(api, "big", 100, image="not/there:1", container=container, nodeSelector=REGION)
+    assert (len(nodes), len(set(nodes))) == (100, 50)
+    with pytest.raises(ApiError, match="is simulated"):
+        api.logs(api.names("pod")[0])
+
+
+def test_a_job_ends(api):
+    pod = {"restartPolicy": "Never", "nodeSelector": REGION, "containers": [{"name": "c", "image": "i"}]}
+    api.create(
+        manifest("Job", "work", "batch/v1", spec={"completions": 5, "parallelism": 5, "template": {"spec": pod}})
     )
-    cluster.kubectl("rollout", "status", "deployment/big", "--timeout=60s")
-    places = cluster.kubectl("get", "pods", "-o", "jsonpath={.items[*].spec.nodeName}").stdout.split()
-    assert len(places) == 100 and len(set(places)) == 50, str(sorted(places))
-    refused = cluster.kubectl("logs", "deployment/big", ok=False)
-    assert "is simulated" in refused.stderr
+    api.wait_condition("job", "work", "Complete")
 
 
-def a_job_ends():
-    cluster.kubectl(
-        "apply",
-        "-f",
-        "-",
-        stdin=json.dumps(
-            {
-                "apiVersion": "batch/v1",
-                "kind": "Job",
-                "metadata": {"name": "work"},
-                "spec": {
-                    "completions": 5,
-                    "parallelism": 5,
-                    "template": {
-                        "spec": {
-                            "restartPolicy": "Never",
-                            "nodeSelector": {"topology.kubernetes.io/region": "sim"},
-                            "containers": [{"name": "c", "image": "i"}],
-                        }
-                    },
-                },
-            }
-        ),
-    )
-    cluster.kubectl("wait", "--for=condition=complete", "job/work", "--timeout=30s")
+def test_each_kind_of_node_keeps_to_its_pods(api):
+    assert "node" not in nodes_of(api, "ordinary", 200)
+    real = {"nodeSelector": {SIMULATED: "false"}, "tolerations": [{"key": SIMULATED, "value": "false"}]}
+    assert nodes_of(api, "real", 2, **real) == ["node"] * 2
 
 
-def taints():
-    nodes = json.loads(cluster.kubectl("get", "nodes", "-o", "json").stdout)["items"]
-    return [t["value"] for n in nodes for t in n["spec"].get("taints", []) if t["key"] == "skiff.io/simulated"]
+@pytest.mark.isolated
+def test_restarts_remove_nodes_and_one_added_by_hand_takes_no_ordinary_pods(server, api):
+    nodes_of(api, "running", 20, nodeSelector=REGION)
+    server.restart("--sim-nodes", "2")
+    wait_for_nodes(api, 3, ["false"])
+    server.restart()
+    wait_for_nodes(api, 1, [])
+    api.create(manifest("Node", "sim-by-hand", metadata={"annotations": {SIMULATED: "true"}}))
+    wait_for_nodes(api, 2, ["true"])
+    assert nodes_of(api, "web", 3) == ["node"] * 3
 
 
-def nodes_of(name, replicas, **spec):
-    cluster.kubectl("create", "deployment", name, "--image=skiff/demo", "--replicas=0")
-    patch = {"spec": {"replicas": replicas, "template": {"spec": spec}}}
-    cluster.kubectl("patch", "deployment", name, "-p", json.dumps(patch))
-    cluster.kubectl("rollout", "status", f"deployment/{name}", "--timeout=60s")
-    found = cluster.kubectl("get", "pods", "-l", f"app={name}", "-o", "jsonpath={.items[*].spec.nodeName}").stdout
-    cluster.kubectl("delete", "deployment", name)
-    return {"simulated" if node.startswith("sim-") else "real" for node in found.split()}
-
-
-def each_kind_of_node_keeps_to_its_pods():
-    wait_for("the real node's taint", lambda: taints() == ["false"])
-    assert nodes_of("ordinary", 200) == {"simulated"}, "the real node took pods"
-    real = {
-        "nodeSelector": {"skiff.io/simulated": "false"},
-        "tolerations": [{"key": "skiff.io/simulated", "value": "false"}],
-    }
-    assert nodes_of("real", 2, **real) == {"real"}, "a simulated node took a real pod"
-
-
-def a_node_that_is_added_by_hand_takes_no_ordinary_pods():
-    cluster.stop()
-    cluster.flags = []
-    cluster.start()
-    wait_for("one node without a taint", lambda: ready_nodes() == 1 and not taints())
-    metadata = {"name": "sim-by-hand", "annotations": {"skiff.io/simulated": "true"}}
-    cluster.kubectl("apply", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": "Node", "metadata": metadata}))
-    wait_for("the simulated node's taint", lambda: ready_nodes() == 2 and taints() == ["true"])
-    assert nodes_of("web", 3) == {"real"}, "the simulated node took pods"
-
-
-def fewer_are_left_after_a_restart():
-    cluster.stop()
-    cluster.flags = ["--sim-nodes", "2"]
-    cluster.start()
-    wait_for("3 nodes", lambda: ready_nodes() == 3)
-
-
-def the_same_seed_is_deterministic():
-    scenario = str(harness.ROOT / "configs" / "examples" / "simulation" / "scenario.yaml")
-    with tempfile.NamedTemporaryFile(suffix=".html") as page:
-        outputs = [cluster.skiff_command("sim", scenario, "--html", page.name).stdout for _ in range(2)]
-        outcomes = [text.split("outcome ")[1].split(".")[0] for text in outputs]
-        assert outcomes[0] == outcomes[1], str(outcomes)
-        assert "app.yaml is applied" in outputs[0] and "100%" not in outputs[0].splitlines()[3], outputs[0]
-        assert "<svg" in page.read().decode(), "no charts"
+def test_the_same_seed_is_deterministic(tmp_path):
+    scenario, page = ROOT / "configs/examples/simulation/scenario.yaml", tmp_path / "report.html"
+    outputs = [run(SKIFF, "sim", scenario, "--html", page).stdout for _ in range(2)]
+    assert len({text.split("outcome ")[1].split(".")[0] for text in outputs}) == 1
+    assert "app.yaml is applied" in outputs[0] and "100%" not in outputs[0].splitlines()[3]
+    assert "<svg" in page.read_text()
     header, *rows = [line.split() for line in outputs[0].split("\n\n")[1].splitlines()]
     samples = [dict(zip(header, row)) for row in rows]
     failure = next(s for s in samples if s["NODES"] == "4")
     assert int(failure["UNREACHABLE"]) > int(failure["STARTING"]), f"pods of failed nodes are starting: {outputs[0]}"
     assert samples[-1]["UNREACHABLE"] == "0", outputs[0]
-
-
-STEPS = [
-    fifty_nodes_are_ready,
-    a_deployment_spreads_over_them,
-    a_job_ends,
-    each_kind_of_node_keeps_to_its_pods,
-    fewer_are_left_after_a_restart,
-    a_node_that_is_added_by_hand_takes_no_ordinary_pods,
-    the_same_seed_is_deterministic,
-]
-sys.exit(harness.run_steps("simulated", STEPS, cluster))
