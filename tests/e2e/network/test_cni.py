@@ -157,7 +157,6 @@ def test_a_restart_calls_no_plugin(server, api, home):
     assert (calls(home, "ADD")[:-1], calls(home, "DEL")) == (added, deleted)
 
 
-@pytest.mark.full
 def test_a_restart_repeats_no_startup_probe(server, api):
     """Cilium's agent has these probes. A second success of the first made it unready until the next of the second."""
     probe = {"tcpSocket": {"port": 8080}, "periodSeconds": 1, "failureThreshold": 100}
@@ -197,7 +196,6 @@ def test_status_tests_the_plugins_network_if_it_can(server, api, home):
     assert addresses(api) == leases(home)
 
 
-@pytest.mark.full
 def test_a_crash_leaves_no_test_pod_in_the_api(server, api, home):
     def mirrors():
         return api.names("pod", "kube-system", labelSelector="app=skiff-test-pod")
@@ -254,7 +252,6 @@ def check_that_only_pod_addresses_are_used(api):
     sh("nft delete table ip plugin")
 
 
-@pytest.mark.full
 def test_dns_and_the_ingress_use_the_addresses_of_their_pods(server, api, home):
     api.create(ingress("web", host="", backend="web", port=8080, ingress_class=None))
     check_that_only_pod_addresses_are_used(api)

@@ -210,7 +210,6 @@ DAMAGE = {
 }
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("damage", DAMAGE)
 def test_damage_is_repaired(server, net, damage):
     check_repair(server, net, *DAMAGE[damage])
@@ -222,7 +221,6 @@ def test_the_links_of_pods_are_restored(server, net):
     check_repair(server, net, len(ports), " && ".join(f"ip link del {port}" for port in ports))
 
 
-@pytest.mark.full
 def test_routes_are_restored(server, net):
     check_repair(server, net, 1, "ip route del 10.42.0.0/24 && ip route del fd00:43::/112")
     wait_for("the route to Services", lambda: "fd00:43::/112" in sh("ip -6 route"))
