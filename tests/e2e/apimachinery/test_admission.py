@@ -92,7 +92,10 @@ def test_a_policy_may_only_warn_and_audit(server, api):
         "size",
         admission_rule("configmaps", resourceNames=["watched"]),
         actions=["Warn", "Audit"],
-        variables=[{"name": "unused", "expression": "1 / 0"}, {"name": "size", "expression": "quantity(object.data.size)"}],
+        variables=[
+            {"name": "unused", "expression": "1 / 0"},
+            {"name": "size", "expression": "quantity(object.data.size)"},
+        ],
         validations=[{"expression": "variables.size.isLessThan(quantity('1Gi'))", "message": "large"}],
         auditAnnotations=[{"key": "asked", "valueExpression": "string(object.data.size)"}],
     )

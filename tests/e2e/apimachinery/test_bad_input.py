@@ -84,7 +84,15 @@ def test_other_bad_requests_get_their_statuses(api):
 
 @pytest.mark.parametrize("version", ["2", "1.1"])
 def test_an_oversized_request_gets_413_in_each_http_version(api, version):
-    curl = ["curl", "-sk", "--http" + version, "-H", "Authorization: Bearer admin", "-w", "\n%{http_version} %{http_code}"]
+    curl = [
+        "curl",
+        "-sk",
+        "--http" + version,
+        "-H",
+        "Authorization: Bearer admin",
+        "-w",
+        "\n%{http_version} %{http_code}",
+    ]
     output = run(*curl, "--data-binary", "@-", api.url + "/api/v1/namespaces", input="x" * (4 << 20), ok=False).stdout
     assert output.endswith(f"\n{version} 413") and "Request entity too large" in output
 

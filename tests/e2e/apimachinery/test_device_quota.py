@@ -15,7 +15,9 @@ def api_server():
 
 @pytest.fixture(scope="module")
 def server(api_server):
-    api_server.api.create(manifest("DeviceClass", "gpu", "resource.k8s.io/v1", spec={"extendedResourceName": "example.com/gpu"}))
+    api_server.api.create(
+        manifest("DeviceClass", "gpu", "resource.k8s.io/v1", spec={"extendedResourceName": "example.com/gpu"})
+    )
     return api_server
 
 

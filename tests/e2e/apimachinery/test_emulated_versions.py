@@ -116,19 +116,23 @@ def send(api, method, path, body=None):
     response["metadata"].pop("managedFields", None)
     return None if response.get("code") == 422 else response
 
+
 def has(api, feature):
-    response = send(api, 
-        "POST", feature.path + "?dryRun=All", {"metadata": {"name": feature.name}, "spec": feature.spec}
+    response = send(
+        api, "POST", feature.path + "?dryRun=All", {"metadata": {"name": feature.name}, "spec": feature.spec}
     )
     return feature.word in json.dumps(response, sort_keys=True)
+
 
 def is_strict(api):
     path = "networking.k8s.io/v1" + NS + "networkpolicies?dryRun=All"
     return not send(api, "POST", path, {"metadata": {"name": "x"}, "spec": HOST_BITS})
 
+
 def create(api, path, name, **fields):
     assert send(api, "POST", path, {"metadata": {"name": name}, **fields}), f"{path} {name} is invalid"
     return f"{path}/{name}"
+
 
 def allow_user(api, name, *rules):
     """`rules` are (verb, group, resource)."""
@@ -138,19 +142,23 @@ def allow_user(api, name, *rules):
     subjects, role = [{"kind": "User", "name": "user"}], {"kind": "ClusterRole", "name": name}
     create(api, rbac + "clusterrolebindings", name, subjects=subjects, roleRef=role)
 
+
 def suspended_job(api, name):
     template = {"spec": {"restartPolicy": "Never", "containers": [BOX]}}
     return create(api, "batch/v1" + NS + "jobs", name, spec={"suspend": True, "template": template})
 
+
 def can_resize_suspended_job(api):
     spec = {"containers": [{**BOX, "resources": {"limits": {"cpu": "1"}}}]}
     return bool(send(api, "PATCH", suspended_job(api, "resized"), {"spec": {"template": {"spec": spec}}}))
+
 
 def can_move_job_that_has_run(api):
     job = suspended_job(api, "moved")
     status = {"startTime": "2026-01-01T00:00:00Z", "conditions": [{"type": "Suspended", "status": "True"}]}
     assert send(api, "PATCH", job + "/status", {"status": status}), "the Job's status"
     return bool(send(api, "PATCH", job, {"spec": {"template": {"spec": {"nodeSelector": LABELS}}}}))
+
 
 def bound_pod(api, name):
     send(api, "POST", "v1/nodes", {"metadata": {"name": name, "labels": {"topology.kubernetes.io/zone": "z"}}})
@@ -159,11 +167,14 @@ def bound_pod(api, name):
     create(api, path + "/binding", name, target={"kind": "Node", "name": name})
     return send(api, "GET", path)
 
+
 def binding_clears_the_nomination(api):
     return "nominatedNodeName" not in bound_pod(api, "nominated")["status"]
 
+
 def binding_copies_the_zone(api):
     return "labels" in bound_pod(api, "zoned")["metadata"]
+
 
 def can_resize_init_container(api):
     def spec(cpu):
@@ -172,6 +183,7 @@ def can_resize_init_container(api):
     path = create(api, "v1" + NS + "pods", "resized", spec={"containers": [BOX], **spec("1")})
     return bool(send(api, "PATCH", path + "/resize", {"spec": spec("2")}))
 
+
 def counts_terminating_replicas(api):
     spec = {"selector": {"matchLabels": LABELS}, "template": TEMPLATE}
     paths = [create(api, "apps/v1" + NS + kind, "x", spec=spec) for kind in ("deployments", "replicasets")]
@@ -179,8 +191,10 @@ def counts_terminating_replicas(api):
     [kept] = {"terminatingReplicas" in response["status"] for response in answers}
     return kept
 
+
 def can_impersonate_for_one_verb(api):
-    allow_user(api, 
+    allow_user(
+        api,
         "impersonator",
         ("impersonate:user-info", "authentication.k8s.io", "users"),
         ("impersonate-on:user-info:list", "", "nodes"),
@@ -189,6 +203,7 @@ def can_impersonate_for_one_verb(api):
     wait_for("the role", lambda: api.as_user("user").request("GET", "/api/v1/limitranges").status == 200)
     headers = {"Impersonate-User": "system:kube-scheduler"}
     return api.as_user("user").request("GET", "/api/v1/nodes", headers=headers).status == 200
+
 
 def reserving_needs_a_permission(api):
     allow_user(api, "reserver", ("*", "resource.k8s.io", "resourceclaims/status"))
@@ -199,6 +214,7 @@ def reserving_needs_a_permission(api):
     assert response.status == 200 or "resourceclaims/binding" in response.body["message"]
     return response.status != 200
 
+
 def baseline_allows(api, sysctl, version):
     labels = {"enforce": "baseline", "enforce-version": version}
     labels = {"pod-security.kubernetes.io/" + key: value for key, value in labels.items()}
@@ -208,6 +224,7 @@ def baseline_allows(api, sysctl, version):
     spec = {"containers": [BOX], "securityContext": {"sysctls": [{"name": sysctl, "value": "0"}]}}
     body = {"metadata": {"name": "x"}, "spec": spec}
     return api.request("POST", f"/api/v1/namespaces/{name}/pods", body).status == 201
+
 
 def csi_node_has_status(api):
     path = create(api, "storage.k8s.io/v1/csinodes", "n", spec={"drivers": []})
@@ -300,10 +317,13 @@ def test_gates_can_be_switched(start, minor):
     assert names and found == dict.fromkeys(names, enabled), "a gate was not switched, or has no test"
 
 
-@pytest.mark.parametrize("flags, message", [
-            ("--emulated-version 1.33", "expected a Kubernetes version from 1.34 to 1.37"),
-            ("--feature-gates Bogus=true", "Kubernetes 1.36 has no feature gate Bogus"),
-            ("--feature-gates CBORServingAndStorage=true", "cannot be switched and stays disabled"),
-])
+@pytest.mark.parametrize(
+    "flags, message",
+    [
+        ("--emulated-version 1.33", "expected a Kubernetes version from 1.34 to 1.37"),
+        ("--feature-gates Bogus=true", "Kubernetes 1.36 has no feature gate Bogus"),
+        ("--feature-gates CBORServingAndStorage=true", "cannot be switched and stays disabled"),
+    ],
+)
 def test_bad_flags_are_refused(api_server, flags, message):
     assert message in api_server.refused(*flags.split())

@@ -52,7 +52,9 @@ def test_webhooks_are_called_and_fail_closed(api):
     def decide(path, request):
         if path == "/Mutating":
             return patch_response({"op": "add", "path": "/metadata/labels", "value": {"seen": "yes"}})
-        return {"allowed": False, "status": {"message": "no bad boats", "code": 403}} if request["name"] == "bad" else {}
+        return (
+            {"allowed": False, "status": {"message": "no bad boats", "code": 403}} if request["name"] == "bad" else {}
+        )
 
     hook = admission_webhook(decide)
     rule = admission_rule("boats", "example.com", "*", operations=["CREATE", "UPDATE", "DELETE"])
@@ -132,7 +134,9 @@ def test_objects_are_migrated_to_another_version(api):
 
 def test_owners_outlive_their_versions(api):
     def serve(served):
-        versions = ({**VERSION, "name": name, "served": name == served, "storage": name == "v1"} for name in ("v1", "v2"))
+        versions = (
+            {**VERSION, "name": name, "served": name == served, "storage": name == "v1"} for name in ("v1", "v2")
+        )
         establish(api, crd("Dock", *versions))
         for name in "v1", "v2":
             status = 200 if name == served else 404

@@ -63,6 +63,7 @@ def load(inflater):
         inflater.send("DELETE", path + "?gracePeriodSeconds=0")
     load.api.wait_gone("crd", "ps.p.example", seconds=120)
     inflater.settle(2)
+    assert load.server.running
     assert SANITIZER or inflater.prober.longest < MAX_STALL_SECONDS
     assert SANITIZER or peak_kib(load.server.process.pid) >> 10 < MAX_PEAK_MIB
     assert not re.search("unexpected exception|component failed", load.server.log())
@@ -129,11 +130,12 @@ def test_a_route_on_many_listeners_is_refused(load):
 def test_a_long_certificate_chain_is_refused(load):
     stem = new_certificate(load.server.files / "chain", "/CN=a", key=RSA_KEY)
     for name, length in ("long", 600), ("short", 40):
-        load.create("secrets", name, stringData={"tls.crt": text_of(f"{stem}.crt") * length, "tls.key": text_of(f"{stem}.key")})
+        load.create(
+            "secrets", name, stringData={"tls.crt": text_of(f"{stem}.crt") * length, "tls.key": text_of(f"{stem}.key")}
+        )
     tls = [{"secretName": "long"}] * 980 + [{"hosts": [f"h{i}.example"], "secretName": "short"} for i in range(10)]
-    load.create("ingresses",
-        "chain",
-        spec={"defaultBackend": {"service": {"name": "a", "port": {"number": 80}}}, "tls": tls},
+    load.create(
+        "ingresses", "chain", spec={"defaultBackend": {"service": {"name": "a", "port": {"number": 80}}}, "tls": tls}
     )
     load.wait_for_log("exceed 64 KiB")
 
@@ -142,7 +144,8 @@ def test_a_long_certificate_chain_is_refused(load):
 def test_an_ingress_to_many_ports_is_limited(load):
     ports = [{"name": f"p{i}", "port": i + 1} for i in range(5000)]
     load.create("services", "wide", spec={"clusterIP": "None", "ports": ports})
-    load.create("endpointslices",
+    load.create(
+        "endpointslices",
         "wide",
         {"kubernetes.io/service-name": "wide"},
         addressType="IPv4",
@@ -259,11 +262,12 @@ def test_a_definition_with_many_versions_is_refused(load):
 
 @pytest.mark.full
 def test_long_error_lists_are_cut(load):
-    define(load, 
+    define(
+        load,
         {
             "required": {"type": "object", "additionalProperties": {"type": "object", "required": list(keys(50_000))}},
             "enum": {"type": "array", "items": {"type": "string", "enum": list(keys(100_000))}},
-        }
+        },
     )
     custom(load, 422, required={"k" * 500_000: {}})
     custom(load, 422, enum=["other"] * 256)
@@ -273,15 +277,13 @@ def test_long_error_lists_are_cut(load):
 def test_errors_below_a_long_key_are_cut(load):
     def apply(status, path, body):
         text = json.dumps(body).replace(f'"{long}":', f'? "{long}" :')  # YAML limits implicit keys to 1,024 characters
-        return load.api.expect(status, "PATCH", path, text.encode(), headers={"Content-Type": "application/apply-patch+yaml"})
+        return load.api.expect(
+            status, "PATCH", path, text.encode(), headers={"Content-Type": "application/apply-patch+yaml"}
+        )
 
     long = "k" * 500_000
     container = {**CONTAINER, "env": [{"name": long, **keys(50_000)}]}
-    apply(
-        500,
-        CORE + "pods/a?fieldManager=a",
-        manifest("Pod", "a", spec={"containers": [container]}),
-    )
+    apply(500, CORE + "pods/a?fieldManager=a", manifest("Pod", "a", spec={"containers": [container]}))
     duplicates = '{"metadata": {"name": "a"}, "%s": {%s}}' % (long * 5, ",".join(['"a": 1'] * 200))
     refusal = load.api.expect(400, "POST", CORE + "configmaps?fieldValidation=Strict", duplicates.encode())
     assert len(refusal["message"]) < 6_000_000
@@ -295,7 +297,8 @@ def test_errors_below_a_long_key_are_cut(load):
 def test_printer_columns_are_limited(load):
     paths = [".a" + "..*" * 8, ".b[1::9223372036854775807].c", ".b[1::4611686018427387905].c"]
     free = {"x-kubernetes-preserve-unknown-fields": True}
-    define(load, 
+    define(
+        load,
         {"a": free, "b": free},
         additionalPrinterColumns=[
             {"name": f"c{i}", "type": "string", "jsonPath": p} for i, p in enumerate(paths[::-1])
@@ -314,7 +317,9 @@ def test_a_patch_with_a_repeated_merge_key_is_refused(load):
     load.api.expect(413, "PATCH", CORE + "podtemplates/patched", patch, headers)
 
 
-@pytest.mark.parametrize("expression", ["[1]" + ".map(x,{x:x})" * 40, "device" + ".a" * 5000, "1" + "+1" * 5000], ids=["map", "field", "sum"])
+@pytest.mark.parametrize(
+    "expression", ["[1]" + ".map(x,{x:x})" * 40, "device" + ".a" * 5000, "1" + "+1" * 5000], ids=["map", "field", "sum"]
+)
 def test_a_complex_selector_is_refused(load, expression):
     request = {"name": "r", "exactly": {"deviceClassName": "any", "selectors": [{"cel": {"expression": expression}}]}}
     status = load.dry_run("resourceclaims", "a", 422, spec={"devices": {"requests": [request]}})
@@ -349,7 +354,9 @@ def test_an_expression_on_large_operands_has_a_cost_limit(load, name):
 @pytest.mark.full
 def test_an_expensive_expression_leaves_the_loop(load):
     # This variable must not keep an error from the attempt on the event loop.
-    bind_policy(load, "costly",
+    bind_policy(
+        load,
+        "costly",
         variables=[{"name": "counted", "expression": "lists.range(80000).all(i, i >= 0)"}],
         validations=[{"expression": "variables.counted && object.metadata.name == 'good'"}],
     )
@@ -363,7 +370,9 @@ def test_an_expensive_expression_leaves_the_loop(load):
 def test_an_authorizer_expression_leaves_the_loop(load):
     may = "authorizer%s.group('').resource('secrets').check('get').allowed()"
     expression = f"lists.range(40000).all(i, i >= 0) && {may % ''} && !" + may % ".serviceAccount('default', 'default')"
-    bind_policy(load, "authorized",
+    bind_policy(
+        load,
+        "authorized",
         validations=[{"expression": expression}, {"expression": f"{may % ''} == (object.metadata.name == 'good')"}],
     )
     with mostly_on_other_threads(load):
@@ -386,12 +395,14 @@ def test_a_long_mutation_is_applied(load):
         "object.data.map(k, JSONPatch{op: 'replace', path: '/data/' + k, value: 'new'}) +"
         "[JSONPatch{op: 'test', path: '/metadata/name', value: 'a'}, JSONPatch{op: 'remove', path: '/data/k0'}]"
     )
-    bind_policy(load, "long",
+    bind_policy(
+        load,
+        "long",
         reinvocationPolicy="Never",
         mutations=[{"patchType": "JSONPatch", "jsonPatch": {"expression": patch}}],
     )
     data = dict.fromkeys(keys(8000), "x" * 100)
-    assert admitted(load, 201, "long", **data)["data"] == dict.fromkeys(list(data)[1:], "new"), "the patch was not applied"
+    assert admitted(load, 201, "long", **data)["data"] == dict.fromkeys(list(data)[1:], "new")
     assert admitted(load, 201, "long", "b", **data)["data"] == data, "the patch was applied"
     assert "JSON Patch" in admitted(load, 422, "long", other="")["message"]
 
@@ -401,7 +412,8 @@ def test_a_policy_on_many_types_is_checked(load):
     names = list(keys(1000))
     rule = {"apiGroups": names, "apiVersions": names, "operations": ["CREATE"], "resources": names}
     known = {**rule, "apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods", "secrets", "services"]}
-    load.create("validatingadmissionpolicies",
+    load.create(
+        "validatingadmissionpolicies",
         "wide",
         spec={
             "matchConstraints": {"resourceRules": [known, rule]},
@@ -422,21 +434,18 @@ def test_policies_that_match_every_pod_are_limited(load):
             {"from": [{"podSelector": {"matchExpressions": [{"key": f"k{n}-{i}", "operator": "DoesNotExist"}]}}]}
             for i in range(4900)
         ]
-        load.create("networkpolicies",
-            f"p{n}",
-            spec={"podSelector": {"matchLabels": {"a": "b"}}, "ingress": rules},
-        )
+        load.create("networkpolicies", f"p{n}", spec={"podSelector": {"matchLabels": {"a": "b"}}, "ingress": rules})
     load.wait_for_log("too many match one pod")
 
 
 @pytest.mark.full
 def test_a_role_may_be_bound_many_times(load):
-    load.create("roles",
-        "long",
-        rules=[{"verbs": ["get"], "apiGroups": [""], "resources": [f"r{i}"]} for i in range(25_000)],
+    load.create(
+        "roles", "long", rules=[{"verbs": ["get"], "apiGroups": [""], "resources": [f"r{i}"]} for i in range(25_000)]
     )
     for i in range(20):
-        load.create("rolebindings",
+        load.create(
+            "rolebindings",
             f"b{i}",
             roleRef={"kind": "Role", "name": "long"},
             subjects=[{"kind": "Group", "name": "system:authenticated"}],
@@ -447,9 +456,10 @@ def test_a_role_may_be_bound_many_times(load):
             "groups": ["system:authenticated"] * 3000,
             "resourceAttributes": {"namespace": NAMESPACE, "verb": "get", "resource": resource},
         }
-        assert load.api.expect(201, "POST", reviews + "subjectaccessreviews", {"spec": spec})["status"]["allowed"] == allowed
-    status = load.api.expect(201, "POST", reviews + "selfsubjectrulesreviews", {"spec": {"namespace": NAMESPACE}})["status"]
-    assert status["incomplete"] and "too many rules" in status["evaluationError"], "the list of rules is not limited"
+        review = load.api.expect(201, "POST", reviews + "subjectaccessreviews", {"spec": spec})
+        assert review["status"]["allowed"] == allowed
+    review = load.api.expect(201, "POST", reviews + "selfsubjectrulesreviews", {"spec": {"namespace": NAMESPACE}})
+    assert review["status"]["incomplete"] and "too many rules" in review["status"]["evaluationError"]
 
 
 @contextlib.contextmanager
@@ -483,7 +493,8 @@ def test_a_policy_may_be_bound_many_times(load):
 
 def test_limit_ranges_for_many_containers_are_refused(load):
     for n in range(5):
-        load.create("limitranges",
+        load.create(
+            "limitranges",
             f"l{n}",
             spec={"limits": [{"type": "Container", "default": {f"example.com/r{n}-{i}": "1" for i in range(500)}}]},
         )
@@ -492,8 +503,13 @@ def test_limit_ranges_for_many_containers_are_refused(load):
 
 
 def create_devices(load, count):
+    load.api.wait_list("resourceclaims", lambda claims: not claims)  # those of another test hold devices
     load.create("deviceclasses", "any", spec={})
-    spec = {"driver": "a.example.com", "allNodes": True, "pool": {"name": "p", "generation": 1, "resourceSliceCount": 1}}
+    spec = {
+        "driver": "a.example.com",
+        "allNodes": True,
+        "pool": {"name": "p", "generation": 1, "resourceSliceCount": 1},
+    }
     load.create("resourceslices", "all", spec={**spec, "devices": [{"name": f"d{i}"} for i in range(count)]})
 
 
@@ -522,7 +538,8 @@ def large_claim_spec():
 
 
 def pod_with_claims(load, name, count, **source):
-    load.create("pods",
+    load.create(
+        "pods",
         name,
         spec={"containers": [CONTAINER], "resourceClaims": [{"name": f"c{i}", **source} for i in range(count)]},
     )
@@ -582,10 +599,8 @@ def test_a_pod_with_many_references_to_a_large_secret_runs(load):
 @pytest.mark.full
 def test_a_service_may_have_many_named_ports(load):
     ports = [{"name": f"p{i}", "containerPort": i + 1} for i in range(15_000)]
-    load.create("pods",
-        "ports",
-        {"a": "ports"},
-        spec={"nodeName": "absent", "containers": [{**CONTAINER, "ports": ports}]},
+    load.create(
+        "pods", "ports", {"a": "ports"}, spec={"nodeName": "absent", "containers": [{**CONTAINER, "ports": ports}]}
     )
     load.api.expect(200, "PATCH", CORE + "pods/ports/status", {"status": {"podIP": "10.77.0.1"}})
     targets = [{"name": p["name"], "port": p["containerPort"], "targetPort": p["name"]} for p in ports]
@@ -598,7 +613,8 @@ def test_two_pods_may_have_many_host_ports(load):
     for n, last in enumerate(("10.0.0.1", "10.0.0.2", "0.0.0.0")):
         addresses = [f"10.{n + 1}.{i // 250}.{i % 250}" for i in range(15_000 if n < 2 else 0)] + [last]
         ports = [{"containerPort": 80, "hostPort": 8080, "hostIP": address} for address in addresses]
-        load.create("pods",
+        load.create(
+            "pods",
             f"host-{n}",
             spec={"containers": [{"name": "c", "image": "absent", "imagePullPolicy": "Never", "ports": ports}]},
         )
@@ -616,7 +632,8 @@ def test_a_pod_may_use_many_mountable_secrets(load):
 @pytest.mark.full
 def test_labels_in_many_files_are_refused(load):
     items = [{"path": f"p{i}", "fieldRef": {"fieldPath": "metadata.labels"}} for i in range(5000)]
-    load.create("pods",
+    load.create(
+        "pods",
         "labels",
         keys(30_000),
         spec={

@@ -42,7 +42,10 @@ def test_fabric8_works_with_every_kind_of_kubeconfig(server, tmp_path, request):
     env = dict(os.environ, HOME=str(tmp_path), KUBECONFIG=str(local), SKIFF_CLUSTERS=str(tmp_path / "clusters"))
     request.addfinalizer(lambda: run(SKIFF, "down", "--all", env=env))  # for its cgroups
     run(SKIFF, "up", env=env)
-    wait_for("the fork", lambda: os.path.exists(forked) and Api.from_kubeconfig(forked).attempt("GET", "/readyz").text == "ok")
+    wait_for(
+        "the fork",
+        lambda: os.path.exists(forked) and Api.from_kubeconfig(forked).attempt("GET", "/readyz").text == "ok",
+    )
     run(*client, server.kubeconfig, server.files / "copy", user, forked, local, timeout=400)
     fork.terminate()
     fork.wait(TIMEOUT)

@@ -16,6 +16,8 @@ MODULES = {"1.34": "v0.34.3", "1.35": "v0.35.12", "1.36": "v0.36.0", "1.37": "v0
 def test_encodings_match_upstreams_files(release):
     with languages.building("protobuf-files", "Go", "go"):  # `go mod download` works with an older Go too
         env = dict(os.environ, GOTOOLCHAIN="local")
-        module = json.loads(run("go", "mod", "download", "-json", f"k8s.io/api@{MODULES[release]}", cwd="/", env=env).stdout)
+        module = json.loads(
+            run("go", "mod", "download", "-json", f"k8s.io/api@{MODULES[release]}", cwd="/", env=env).stdout
+        )
     env = dict(os.environ, SKIFF_PROTOBUF_FILES=module["Dir"] + "/testdata/HEAD", SKIFF_PROTOBUF_RELEASE=release)
     run(BUILD / "tests/test_apiserver", "[files]", env=env)

@@ -13,7 +13,6 @@ POD_SPEC = {"containers": [{"name": "a", "image": "a"}]}
 APPLY, JSON_PATCH = ({"Content-Type": "application/" + kind} for kind in ("apply-patch+yaml", "json-patch+json"))
 
 
-
 def named(name, **metadata):
     return {"metadata": {"name": name, **metadata}}
 
@@ -118,9 +117,7 @@ def test_an_applied_scale_has_preconditions(admin):
         (400, named("b")),
         (200, current),
     ):
-        admin.expect(
-            status, "PATCH", deployments + "/a/scale?fieldManager=a&force=1", {**scale, **body}, headers=APPLY
-        )
+        admin.expect(status, "PATCH", deployments + "/a/scale?fieldManager=a&force=1", {**scale, **body}, headers=APPLY)
 
 
 def test_a_negative_grace_period_does_not_force_a_deletion(admin):
@@ -179,9 +176,9 @@ def test_service_fields_are_cleared_when_they_no_longer_apply(admin):
     ports = [{"name": "a", "port": 1}, {"name": "b", "port": 2}]
     spec = {"type": "NodePort", "ports": ports, "externalIPs": ["192.0.2.1"], "externalTrafficPolicy": "Local"}
     spec = admin.post(CORE + "services", "a", spec=spec)["spec"]
-    spec = admin.expect(200, "PATCH", CORE + "services/a", {"spec": {"type": "ClusterIP", "ports": spec["ports"][:1]}})["spec"]
+    spec = admin.patch("service", "a", {"spec": {"type": "ClusterIP", "ports": spec["ports"][:1]}})["spec"]
     assert spec["externalTrafficPolicy"] == "Local" and "nodePort" not in spec["ports"][0]
-    spec = admin.expect(200, "PATCH", CORE + "services/a", {"spec": {"externalIPs": None}})["spec"]
+    spec = admin.patch("service", "a", {"spec": {"externalIPs": None}})["spec"]
     assert "externalTrafficPolicy" not in spec
 
 
@@ -194,8 +191,8 @@ def test_a_health_check_port_is_not_shared(admin, either):
 
 
 def test_a_resize_keeps_the_metadata(admin):
-    metadata = admin.expect(200, "PATCH", POD + "/resize", named("a", labels={"a": "b"}, finalizers=["x.io/a"]))["metadata"]
-    assert "labels" not in metadata and "finalizers" not in metadata
+    pod = admin.expect(200, "PATCH", POD + "/resize", named("a", labels={"a": "b"}, finalizers=["x.io/a"]))
+    assert "labels" not in pod["metadata"] and "finalizers" not in pod["metadata"]
 
 
 def test_a_custom_resource_may_have_only_a_scale_subresource(admin):

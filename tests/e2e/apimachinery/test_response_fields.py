@@ -90,7 +90,8 @@ def test_unset_fields_are_null(admin, definitions, kind):
 def test_unset_fields_are_null_in_subresources(admin, definitions):
     create_from_yaml(admin, CORE + "pods", "unready", POD)
     status = {"status": {"conditions": [{"type": "Ready", "status": "False"}]}}
-    expect_nulls(definitions, 
+    expect_nulls(
+        definitions,
         admin.expect(200, "PATCH", CORE + "pods/unready/status", status),
         "spec.volumes.0.projected.sources status.conditions.0.lastProbeTime status.conditions.0.lastTransitionTime",
     )
@@ -139,5 +140,7 @@ def test_reviews_and_discovery_have_their_required_fields(admin, definitions):
         complete(definitions, admin.expect(201, "POST", "/apis/" + path, {"spec": spec} if spec else {}))
     meta = "io.k8s.apimachinery.pkg.apis.meta.v1."
     for root in {root for root, _ in seeds.built_in_resources(admin)}:
-        missing = list(missing_fields(definitions, admin.expect(200, "GET", root), definitions[meta + "APIResourceList"], root))
+        missing = list(
+            missing_fields(definitions, admin.expect(200, "GET", root), definitions[meta + "APIResourceList"], root)
+        )
         assert not missing

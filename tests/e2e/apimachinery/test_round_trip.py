@@ -40,6 +40,7 @@ def test_immutable_fields_are_compared_by_value(admin):
         claims[0]["spec"]["resources"]["requests"]["storage"] = size
         admin.expect(status, "PATCH", path, {"spec": {"volumeClaimTemplates": claims}})
 
+
 def test_custom_resource_keys_are_escaped(admin):
     things = "/apis/example.com/v1/namespaces/default/things"
     keys = dict.fromkeys(

@@ -73,7 +73,9 @@ def garden(*plants, **spec):
 
 
 def beds(api):
-    return {bed["metadata"]["name"]: bed["data"]["water"] for bed in api.list("configmaps", labelSelector="garden=back")}
+    return {
+        bed["metadata"]["name"]: bed["data"]["water"] for bed in api.list("configmaps", labelSelector="garden=back")
+    }
 
 
 def test_the_spec_is_reconciled(server, api):

@@ -98,6 +98,7 @@ def sink(server, parts):
     with server.pod_network(server.api.wait_ready("sink")).entered():
         sink = http.server.ThreadingHTTPServer(("", 8000), Sink)
     sink.go = threading.Event()
+    sink.handle_error = lambda *_: None  # some clients disconnect on purpose
     threading.Thread(target=sink.serve_forever, daemon=True).start()
     wait_for("the sink", lambda: server.api.request("GET", SERVICES + "/").text == "ok")
     post(server.api.connect(), PODS + "/sum", parts[:10])  # warms up the allocations that persist

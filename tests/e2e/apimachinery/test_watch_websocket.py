@@ -68,9 +68,6 @@ class Watch:
         assert self.expect(CLOSE) == struct.pack(">H", 1000), "not a normal closure"
 
 
-
-
-
 def test_each_event_is_one_text_message(api_server):
     watch = Watch()
     assert [watch.event("ADDED")["metadata"]["name"] for _ in NAMES] == NAMES

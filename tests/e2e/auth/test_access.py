@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from api import ALL, Api, objects
+from api import Api, objects
 from common import run, text_of, wait_for
 from extensions import Webhook
 from manifests import manifest
@@ -85,7 +85,9 @@ def api(api_server):
 def jane(api_server):
     """Her kubeconfig."""
     api_server.api.wait("clusterrole", "view", lambda role: "configmaps" in str(role["rules"]))
-    return api_server.write("jane", api_server.skiff("user", "add", "jane", "--role", "view", "--namespace", "default").stdout)
+    return api_server.write(
+        "jane", api_server.skiff("user", "add", "jane", "--role", "view", "--namespace", "default").stdout
+    )
 
 
 def test_a_user_gets_a_kubeconfig_with_a_role(api_server, jane):
@@ -126,20 +128,21 @@ def test_webhooks_are_called(api_server, api):
 
 
 def test_requests_are_audited(api_server, api, jane):
-    def first_event(verb, resource):
-        lines = text_of(api_server.data / "audit/audit.log").split("\n")[:-1]  # the last may be half written
-        events = [event for event in map(json.loads, lines) if event["verb"] == verb]
-        return [event for event in events if event.get("objectRef", {}).get("resource") == resource][0]
+    def event_of(response):
+        def logged():
+            lines = text_of(api_server.data / "audit/audit.log").split("\n")[:-1]  # the last may be half written
+            return [event for event in map(json.loads, lines) if event["auditID"] == response.headers["Audit-Id"]]
 
-    api.create(manifest("ConfigMap", "noted"))
-    api.list("secrets", ALL)
-    Api.from_kubeconfig(jane).expect(403, "DELETE", api.path("configmap", "noted"))
-    wait_for("the read", lambda: first_event("list", "secrets"))
-    write = wait_for("the write", lambda: first_event("create", "configmaps"))
+        return wait_for("the audit event", logged)[0]
+
+    read = event_of(api.request("GET", "/api/v1/secrets"))
+    assert (read["verb"], read["objectRef"]["resource"], read["responseStatus"]["code"]) == ("list", "secrets", 200)
+    write = event_of(api.request("POST", api.path("configmaps"), manifest("ConfigMap", "noted")))
+    assert (write["verb"], write["objectRef"]["resource"]) == ("create", "configmaps")
     assert write["stage"] == "ResponseComplete" and write["responseStatus"]["code"] == 201
     assert write["annotations"]["authorization.k8s.io/decision"] == "allow" and "requestObject" not in write
-    refusal = wait_for("the refusal", lambda: first_event("delete", "configmaps"))
-    assert refusal["user"]["username"] == "jane" and refusal["responseStatus"]["code"] == 403
+    refusal = event_of(Api.from_kubeconfig(jane).request("DELETE", api.path("configmap", "noted")))
+    assert (refusal["user"]["username"], refusal["verb"], refusal["responseStatus"]["code"]) == ("jane", "delete", 403)
 
 
 def test_the_security_check_passes(api_server, jane):
@@ -150,7 +153,11 @@ def test_the_security_check_passes(api_server, jane):
 @pytest.mark.isolated
 def test_configuration_files_work(api_server, api, provider):
     jwt = {
-        "issuer": {"url": provider.url, "audiences": ["kubernetes"], "certificateAuthority": provider.certificate.read_text()},
+        "issuer": {
+            "url": provider.url,
+            "audiences": ["kubernetes"],
+            "certificateAuthority": provider.certificate.read_text(),
+        },
         "claimMappings": {"username": {"expression": "'cel:' + claims.sub"}},
         "userValidationRules": [{"expression": "!user.username.endsWith('0')", "message": "no zeros"}],
     }

@@ -32,7 +32,10 @@ def webhook():
 
 
 def start(server, modes):
-    flags = [f"--authorization-webhook-config-file={server.files}/webhook", "--authorization-webhook-cache-unauthorized-ttl=0s"]
+    flags = [
+        f"--authorization-webhook-config-file={server.files}/webhook",
+        "--authorization-webhook-cache-unauthorized-ttl=0s",
+    ]
     return server.restart("--authorization-mode", modes, *(flags if "Webhook" in modes else []))
 
 
@@ -75,7 +78,9 @@ def test_the_webhook_precedes_rbac(api, webhook):
     api.impersonating("system:node:denied", "system:nodes").expect(200, "GET", "/api/v1/nodes")
     api.impersonating("bob", "system:masters").expect(200, "GET", CORE + "/secrets")
     controller = "system:kube-controller-manager"
-    wait_for("a review of an in-process controller", lambda: any(r["spec"]["user"] == controller for r in webhook.requests))
+    wait_for(
+        "a review of an in-process controller", lambda: any(r["spec"]["user"] == controller for r in webhook.requests)
+    )
 
 
 def test_the_webhook_receives_selectors(api, webhook):
@@ -112,7 +117,9 @@ def test_streams_ask_the_chain(api, subresource):
 
 
 def test_escalate_and_bind_ask_the_chain(api):
-    role = manifest("ClusterRole", "all", RBAC + "/v1", rules=[{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}])
+    role = manifest(
+        "ClusterRole", "all", RBAC + "/v1", rules=[{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}]
+    )
     api.as_user("alice").create(role, binding("all", "all", "other"))
 
 
@@ -141,7 +148,9 @@ def test_the_authorizer_in_cel_asks_the_chain(api):
     variables = [{"name": verb, "expression": may % verb} for verb in ("watch", "get")]
     validations = [{"expression": "variables.watch && variables.get"}]
     api.create(*bound_policy("a", admission_rule("configmaps"), variables=variables, validations=validations))
-    expect_by_user(api, "POST", CORE + "/configmaps", {"metadata": {"generateName": "a"}}, dave=422, alice=201, carol=201)
+    expect_by_user(
+        api, "POST", CORE + "/configmaps", {"metadata": {"generateName": "a"}}, dave=422, alice=201, carol=201
+    )
 
 
 def test_reviews_ask_the_chain(api):
@@ -174,14 +183,17 @@ def test_history_omits_denied_resources(api, user, visible):
     assert "roles" in resources and ("secrets" in resources) == visible
 
 
-@pytest.mark.parametrize("user, query, status", [
-    ("reader", "resource=nodes", 403),
-    ("reader", "resource=namespaces&name=kube-system", 403),
-    ("reader", "group=rbac.authorization.k8s.io&resource=clusterrolebindings", 403),
-    ("reader", "name=x&after=999999", 400),
-    ("narrow", "resource=secrets&name=one", 200),
-    ("narrow", "resource=secrets&fieldSelector=metadata.name=one", 403),
-])
+@pytest.mark.parametrize(
+    "user, query, status",
+    [
+        ("reader", "resource=nodes", 403),
+        ("reader", "resource=namespaces&name=kube-system", 403),
+        ("reader", "group=rbac.authorization.k8s.io&resource=clusterrolebindings", 403),
+        ("reader", "name=x&after=999999", 400),
+        ("narrow", "resource=secrets&name=one", 200),
+        ("narrow", "resource=secrets&fieldSelector=metadata.name=one", 403),
+    ],
+)
 def test_history_serves_only_what_it_has_authorized(api, url_readers, user, query, status):
     api.as_user(user).expect(status, "GET", f"{HISTORY}&{query}")
 
@@ -191,12 +203,15 @@ def test_a_subresource_cannot_be_watched(api):
 
 
 class TestOtherOrders:
-    @pytest.mark.parametrize("modes, bob, carol, node", [
+    @pytest.mark.parametrize(
+        "modes, bob, carol, node",
+        [
             ("Node,Webhook", 403, 403, 200),
             ("RBAC,Webhook,Node", 200, 200, 403),
             ("AlwaysDeny,RBAC", 200, 200, 403),
             ("Webhook,AlwaysAllow", 403, 200, 403),
-])
+        ],
+    )
     def test_the_first_opinion_decides(self, api_server, api, modes, bob, carol, node):
         start(api_server, modes)
         expect_by_user(api, "GET", "/api/v1/nodes", bob=bob, carol=carol)

@@ -140,7 +140,14 @@ def server(canaries, public):
     policy = server.write("audit.yaml", "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}")
     tokens = server.data / "tokens.csv"
     tokens.write_text(canaries["admin token"] + ",system:admin,admin,system:masters\n")
-    server.flags += ["--audit-policy-file", policy, "--audit-log-path", public / "audit.log", "--token-auth-file", tokens]
+    server.flags += [
+        "--audit-policy-file",
+        policy,
+        "--audit-log-path",
+        public / "audit.log",
+        "--token-auth-file",
+        tokens,
+    ]
     (server.data / "storage").symlink_to(public / "disk")
     api = server.start().api
     api.wait("serviceaccount", "default")
@@ -167,7 +174,9 @@ def developer(server, canaries):
     container = {"name": "c", "image": "skiff/demo", "volumeMounts": [{"name": "v", "mountPath": "/secret"}]}
     spec = {"containers": [container], "volumes": [{"name": "v", "secret": {"secretName": "words"}}]}
     api.wait("serviceaccount", "default")
-    api.create(manifest("Secret", "words", stringData={"secret": canaries["secret"]}), manifest("Pod", "reader", spec=spec))
+    api.create(
+        manifest("Secret", "words", stringData={"secret": canaries["secret"]}), manifest("Pod", "reader", spec=spec)
+    )
     api.wait_ready("reader")
     return developer
 
@@ -178,7 +187,7 @@ def files_below(*roots, newer=()):
     return [os.fsdecode(name) for name in listing.split(b"\0") if name]
 
 
-def changed_files(public):
+def changed_files(public, everywhere):
     """Root lists them, so the stranger knows even the names that he cannot list."""
     mounts = [line.split()[1:3] for line in open("/proc/mounts")]
     roots = {
@@ -186,6 +195,9 @@ def changed_files(public):
         for point, kind in mounts
         if not point.startswith(("/proc", "/sys")) and "cgroup" not in kind and "fuse" not in kind
     }
+    if not everywhere:  # the host's file systems can have millions of files
+        own = str(public.parent), "/run", "/var/log", "/dev/shm"
+        roots = {*own, *(point for point in roots if point.startswith(own))}
     return files_below(*roots, newer=("-cnewer", public / "began"))
 
 
@@ -228,11 +240,12 @@ def as_stranger(function):
     return value
 
 
-def test_another_local_user_finds_nothing(server, developer, canaries, public):
+@pytest.mark.parametrize("everywhere", [False, pytest.param(True, marks=pytest.mark.full)], ids=["sandbox", "host"])
+def test_another_local_user_finds_nothing(server, developer, canaries, public, everywhere):
     control = public / "control"
     control.write_text(canaries["secret"])
     control.chmod(0o644)
-    paths = [*changed_files(public), *process_files()]
+    paths = [*changed_files(public, everywhere), *process_files()]
     for root, wanted in (
         (server.state, {"secret", "token of root"}),
         (server.data, {"volume"}),
@@ -289,6 +302,7 @@ def test_another_tenant_finds_nothing(server, canaries):
     assert not {path: names for path in paths if (names := found_in(canaries, tenant.request("GET", path).data))}
 
 
+@pytest.mark.isolated
 def test_directories_of_an_older_version_are_closed(server, canaries, public):
     server.stop()
     run("find", server.state, public / "disk", *"-maxdepth 3 -type d -exec chmod o+rx {} +".split())

@@ -57,14 +57,18 @@ def test_a_mirror_pod_has_no_resource_claims(api, node):
     as_node(api, 403, "POST", PODS, mirror(owned_by(node, controller=True), resourceClaims=claims))
 
 
-@pytest.mark.parametrize("status, volume", [
-            (201, {"cinder": {"volumeID": "a"}}),
-            (201, {"projected": {"sources": [{"downwardAPI": {}}]}}),
-            (403, {"cinder": {"volumeID": "a", "secretRef": {"name": "a"}}}),
-            (403, {"csi": {"driver": "a"}}),
-            (403, {"glusterfs": {"endpoints": "a", "path": "a"}}),
-            (403, {"projected": {"sources": [{}]}}),
-], ids=str)
+@pytest.mark.parametrize(
+    "status, volume",
+    [
+        (201, {"cinder": {"volumeID": "a"}}),
+        (201, {"projected": {"sources": [{"downwardAPI": {}}]}}),
+        (403, {"cinder": {"volumeID": "a", "secretRef": {"name": "a"}}}),
+        (403, {"csi": {"driver": "a"}}),
+        (403, {"glusterfs": {"endpoints": "a", "path": "a"}}),
+        (403, {"projected": {"sources": [{}]}}),
+    ],
+    ids=str,
+)
 def test_the_volumes_of_a_mirror_pod_refer_to_no_objects(api, node, status, volume):
     as_node(api, status, "POST", PODS, mirror(owned_by(node, controller=True), volumes=[{"name": "a", **volume}]))
 

@@ -80,13 +80,16 @@ def test_it_reads_only_the_secrets_of_skiffs_ingresses(as_node):
     as_node(403, "GET", "/api/v1/secrets?fieldSelector=metadata.name=skiff")
 
 
-@pytest.mark.parametrize("name, status, settings", [
+@pytest.mark.parametrize(
+    "name, status, settings",
+    [
         ("own", 404, {}),
         ("class", 403, {"gateway_class": "unknown"}),
         ("kind", 403, {"kind": "ConfigMap"}),
         ("terminated", 404, {"protocol": "TLS"}),
         ("passthrough", 403, {"protocol": "TLS", "mode": "Passthrough"}),
-])
+    ],
+)
 def test_it_reads_only_the_secrets_that_a_gateway_uses(api, as_node, name, status, settings):
     api.create(gateway(name, **settings))
     as_node(status, "GET", f"{CORE}/secrets/{name}")

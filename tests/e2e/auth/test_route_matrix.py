@@ -169,10 +169,13 @@ def test_every_route_is_listed():
         assert len(found) > 10 and not missing, f"routes without a row in this test: {missing}"
 
 
-@pytest.mark.parametrize("url, method, path, allowed, expected", [
-    *(pytest.param(API, *row, id=f"api {row[0]} {row[1]}") for row in API_ROUTES),
-    *(pytest.param(KUBELET, *row, id=f"kubelet {row[0]} {row[1]}") for row in KUBELET_ROUTES),
-])
+@pytest.mark.parametrize(
+    "url, method, path, allowed, expected",
+    [
+        *(pytest.param(API, *row, id=f"api {row[0]} {row[1]}") for row in API_ROUTES),
+        *(pytest.param(KUBELET, *row, id=f"kubelet {row[0]} {row[1]}") for row in KUBELET_ROUTES),
+    ],
+)
 def test_a_route_admits_only_its_callers(callers, url, method, path, allowed, expected):
     for name, caller in callers[url].items():
         response = caller.request(method, path, {} if method == "POST" else None)
@@ -182,7 +185,9 @@ def test_a_route_admits_only_its_callers(callers, url, method, path, allowed, ex
         assert name not in allowed or expected in (None, response.status), name
 
 
-@pytest.mark.parametrize("path", [
+@pytest.mark.parametrize(
+    "path",
+    [
         "/skiff/v1/ca/../state",
         "/skiff/v1/ca/%2e%2e/state",
         "/skiff/v1/join/../encryption",
@@ -198,14 +203,17 @@ def test_a_route_admits_only_its_callers(callers, url, method, path, allowed, ex
         "/skiff/v1/servers/one",
         "/healthz/../skiff/v1/state",
         "/skiff/raft/v1/../../v1/state",
-])
+    ],
+)
 def test_another_spelling_serves_nothing(callers, path):
     """Permission for one path must not reach the handler of another."""
     for name in "anonymous", "node", "URL reader":
         callers[API][name].expect(range(400, 500), "GET", path)
 
 
-@pytest.mark.parametrize("path", [
+@pytest.mark.parametrize(
+    "path",
+    [
         "/images/layers/../../pods",
         "/images/layers",
         "/imagesx",
@@ -213,7 +221,8 @@ def test_another_spelling_serves_nothing(callers, path):
         "//images",
         "/metrics/../images",
         "/images/layers/..%2f..%2fpki/ca.key",
-])
+    ],
+)
 def test_another_spelling_serves_nothing_on_the_kubelet(callers, path):
     for name in "node", "node reader":
         callers[KUBELET][name].expect(range(400, 500), "GET", path)
@@ -231,7 +240,10 @@ def test_a_join_needs_a_server_token_in_the_body(credentials):
         Api().expect(status, "POST", "/skiff/v1/join", {"token": token})
 
 
-@pytest.mark.parametrize("certificate, key", [("node", "node"), ("node", "user"), ("user", "user"), ("other CA", "other CA"), ("admin", "admin")])
+@pytest.mark.parametrize(
+    "certificate, key",
+    [("node", "node"), ("node", "user"), ("user", "user"), ("other CA", "other CA"), ("admin", "admin")],
+)
 def test_a_renewal_needs_the_nodes_certificate_and_key_in_the_body(server, credentials, certificate, key):
     server.api.apply(manifest("Node", "two"))
     body = {

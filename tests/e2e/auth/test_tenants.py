@@ -24,7 +24,7 @@ REQUESTS = {
     "namespace": ("GET", f"{SHOP}?{EXACT}"),
     "subresource": ("GET", f"{SHOP}/pods/app/status?{EXACT}"),
     "events": ("GET", f"/apis/events.k8s.io/v1/namespaces/shop/events?{WATCH}"),
-    "history": ("GET", "/skiff/v1/history?namespace=shop&limit=0"),
+    "history": ("GET", "/skiff/v1/history?namespace=shop"),
     "history of a secret": ("GET", "/skiff/v1/history?namespace=shop&resource=secrets&name=db"),
     "history of the namespace": ("GET", "/skiff/v1/history?resource=namespaces&name=shop"),
     "state": ("GET", "/skiff/v1/state?revision={old}"),
@@ -113,10 +113,7 @@ def test_earlier_logs_and_events_are_gone(tenant, path):
     assert not has_canary(tenant.request("GET", f"{SHOP}/{path}"))
 
 
-@pytest.mark.parametrize("restarted", [False, True], ids=["at once", "after a restart"])
-def test_only_earlier_revisions_have_expired(server, shop, tenant, past, restarted):
-    if restarted:
-        server.restart()
+def check_revisions(shop, tenant, past):
     event = next(grant(shop, "reader", "secrets").watch("secrets", resourceVersion=past["new"]))
     assert (event["type"], event["object"]["metadata"]["name"]) == ("ADDED", "own")
     assert '"own"' in tenant.text("/skiff/v1/history?namespace=shop&resource=secrets")
@@ -125,8 +122,20 @@ def test_only_earlier_revisions_have_expired(server, shop, tenant, past, restart
         assert "Expired" in response.text and not has_canary(response)
 
 
-def test_only_an_administrator_restores_earlier_volumes(shop, tenant, past):
+def test_only_earlier_revisions_have_expired(shop, tenant, past):
+    check_revisions(shop, tenant, past)
+
+
+@pytest.mark.isolated
+def test_the_same_revisions_have_expired_after_a_restart(server, shop, tenant, past):
+    server.restart()
+    check_revisions(shop, tenant, past)
+
+
+@pytest.mark.isolated
+def test_only_an_administrator_restores_earlier_volumes(server, shop, tenant, past):
     shop.wait_gone("pv", past["app"])
+    server.restart()
     restore = {"annotations": {"skiff.io/restore-from-volume": past["app"]}}
     with pytest.raises(ApiError, match="Forbidden.*persistentvolumes/history"):
         tenant.create(claim("direct", restore))

@@ -22,7 +22,9 @@ def cluster():
     cluster.start("--cluster-init")
     server.api.create(ROOT / "configs/examples/web.yaml")
     path = {"path": "/", "pathType": "Prefix", "backend": {"service": {"name": "web", "port": {"number": 80}}}}
-    server.api.post(server.api.path("ingress"), "web", spec={"rules": [{"host": "web.example", "http": {"paths": [path]}}]})
+    server.api.post(
+        server.api.path("ingress"), "web", spec={"rules": [{"host": "web.example", "http": {"paths": [path]}}]}
+    )
     server.api.wait("deployment", "web", lambda web: web["status"]["readyReplicas"] == 3)
     yield cluster
     assert not re.findall(".*(?:not permitted|Permission denied|as root).*", server.log())

@@ -85,7 +85,9 @@ class Webhook(http.server.ThreadingHTTPServer):
         self.respond, self.requests, self.url = respond, [], f"{scheme}://127.0.0.1:{self.server_port}"
         self.certificate = None
         if scheme == "https":
-            stem = new_certificate(sandbox.directory() / "hook", "/CN=hook", "-addext", "subjectAltName=IP:127.0.0.1", key=RSA_KEY)
+            stem = new_certificate(
+                sandbox.directory() / "hook", "/CN=hook", "-addext", "subjectAltName=IP:127.0.0.1", key=RSA_KEY
+            )
             self.certificate, self.key = stem.with_suffix(".crt"), stem.with_suffix(".key")
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(self.certificate, self.key)

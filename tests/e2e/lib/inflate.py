@@ -335,7 +335,9 @@ class Inflater:
             self.server.expected_refusal = r'secrets \\"n\d+\\" is forbidden: User \\"system:node:'
         self.api = self.server.api.as_user("admin").create_namespace(NAMESPACE)
         create_from_yaml(self.api, DEFINITIONS, "widgets.inflate.example.com", WIDGETS)
-        self.api.create("{apiVersion: v1, kind: Pod, metadata: {name: resident, labels: {app: resident}}, %s}" % SEEDS["pods"])
+        self.api.create(
+            "{apiVersion: v1, kind: Pod, metadata: {name: resident, labels: {app: resident}}, %s}" % SEEDS["pods"]
+        )
         self.api.wait_phase("resident", "Running")
         self.api.wait_condition("crd", "widgets.inflate.example.com", "Established")
         self.api.wait("gatewayclass", "skiff")
