@@ -34,3 +34,4 @@ set_tests_properties(integration.etcd PROPERTIES LABELS integration)
 
 set_source_files_properties(runtime_fixture.cpp images_test.cpp etcd_fixture.cpp
   PROPERTIES COMPILE_DEFINITIONS SKIFF_DEBIAN_ROOT="${debian_root}")
+set_property(TEST integration.network integration.etcd APPEND PROPERTY LABELS long)

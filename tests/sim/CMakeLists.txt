@@ -9,8 +9,8 @@ target_link_libraries(sim PRIVATE skiff_raft skiff_apiserver)
 target_precompile_headers(sim REUSE_FROM skiff_cold_pch)
 
 # Three of four seeds simulate a cluster. The run is limited by seed count, not by time.
-add_test(NAME sim.seeds COMMAND sim --seed 1000 --seeds 250)
-add_test(NAME sim.replay COMMAND sim --seed 1 --seeds 8 --twice)
+add_test(NAME sim.seeds COMMAND sim --seed 1000 --seeds 30)
+add_test(NAME sim.replay COMMAND sim --seed 1 --seeds 4 --twice)
 set_tests_properties(sim.seeds sim.replay PROPERTIES LABELS sim TIMEOUT 900)
 
 # sim_plant(BUG SHARED SEED): checks that SEED, or one of the following seeds, detects the injected
@@ -31,7 +31,7 @@ sim_plant(two-leaders 1 1)
 sim_plant(snapshot-hole 1 1)
 
 # The same servers and faults, with clients that use the Kubernetes API of all servers.
-add_test(NAME sim.api COMMAND sim --api --virtual 30 --seed 1000 --seeds 20)
+add_test(NAME sim.api COMMAND sim --api --virtual 30 --seed 1000 --seeds 8)
 add_test(NAME sim.api_replay COMMAND sim --api --virtual 30 --seed 1 --seeds 2 --twice)
 set_tests_properties(sim.api sim.api_replay PROPERTIES LABELS sim TIMEOUT 900)
 
@@ -59,7 +59,7 @@ foreach(symbol mkdir rename symlink chmod remove mount _ZN5skiff12BlockingPoolC1
 endforeach()
 
 # Seed 50 spans more than a year.
-add_test(NAME sim.cluster COMMAND control --seed 21 --seeds 30)
+add_test(NAME sim.cluster COMMAND control --seed 46 --seeds 5)
 # A pod is deleted while a restarted kubelet adopts it.
 add_test(NAME sim.cluster_adoption COMMAND control --seed 30083)
 # A StatefulSet's new pod is scheduled with a PVC that is already terminating.
@@ -73,5 +73,10 @@ add_test(NAME sim.cluster_api_service COMMAND control --seed 110652)
 add_test(NAME sim.cluster_replay COMMAND control --seed 1 --seeds 2 --twice)
 set_tests_properties(sim.cluster sim.cluster_adoption sim.cluster_terminating_claim sim.cluster_deleted_csr
                      sim.cluster_tunnel_renewal sim.cluster_api_service sim.cluster_replay PROPERTIES LABELS sim TIMEOUT 900)
-# The longest start first, so that none runs alone at the end.
-set_tests_properties(sim.cluster sim.seeds sim.api PROPERTIES COST 100)
+set_property(TEST sim.cluster sim.seeds APPEND PROPERTY LABELS long)
+
+add_test(NAME sim.more_seeds COMMAND sim --seed 1030 --seeds 220)
+add_test(NAME sim.more_replay COMMAND sim --seed 5 --seeds 4 --twice)
+add_test(NAME sim.more_api COMMAND sim --api --virtual 30 --seed 1008 --seeds 12)
+add_test(NAME sim.more_cluster COMMAND control --seed 21 --seeds 25)
+set_tests_properties(sim.more_seeds sim.more_replay sim.more_api sim.more_cluster PROPERTIES LABELS "sim;full")

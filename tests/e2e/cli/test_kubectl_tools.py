@@ -13,6 +13,7 @@ import tools
 from common import SKIFF, run, wait_for
 from local_clusters import request
 from manifests import RBAC, busybox_pod, manifest
+from pods import start_pods, wait_log
 
 TEMPLATE = "template: {metadata: {labels: {app: a}}, spec: {%s nodeSelector: {no-such: node}, containers: [{name: c, image: i}]}}"
 POD, JOB = TEMPLATE % "", TEMPLATE % "restartPolicy: Never,"
@@ -106,7 +107,7 @@ auth can-i list pods --as=jane
 auth can-i list pods --as=jane -n shop
 config view --minify --raw -o jsonpath={.users}{.contexts}
 api-resources --verbs=deletecollection --api-group=apps -o name
-logs box --limit-bytes=2 --since-time=2020-01-01T00:00:00Z
+logs talker --limit-bytes=2 --since-time=2020-01-01T00:00:00Z
 debug box
 debug box --image=i -t
 debug box --image=i --replace
@@ -220,9 +221,9 @@ def shop(server):
     server.write("template.txt", "{{range $k, $v := .data -}}\n  {{$k}}\n{{end}}")
     kubectl("ours", "-n shop apply -f app", ok=True)
     probe = {"readinessProbe": {"exec": {"command": ["true"]}}}
-    server.api.create(busybox_pod("box", "echo hello; exec sleep 1000", probe, {"labels": {"app": "box"}}))
-    server.api.wait_ready("box")
-    wait_for("the log", lambda: server.api.logs("box"))
+    box = busybox_pod("box", "exec sleep 1000", probe, {"labels": {"app": "box"}})
+    start_pods(server.api, box, busybox_pod("talker", "echo hello; exec sleep 1000"))
+    wait_log(server.api, "talker", "hello\n")
     server.api.wait_condition("job", "once", "Complete", namespace="shop")
     server.api.wait("quota", "quota", lambda quota: quota["status"]["used"]["secrets"] == "1", "shop")
 
@@ -409,3 +410,10 @@ def test_proxy_takes_a_prefix_and_other_filters(program):
     assert request(port, BOX).status == 404
     assert request(port, "/k8s" + BOX, "DELETE").status == 403
     assert request(port, "/k8s" + BOX + EXEC, **UPGRADE).status == 101
+
+
+def test_logs_names_the_default_container_beside_an_init_container(api):
+    api.create(busybox_pod("two", initContainers=[{"name": "first", "image": "local/busybox:1", "command": ["true"]}]))
+    api.wait_ready("two")
+    real, ours = (kubectl(program, f"logs -n {api.namespace} two", ok=True).stderr for program in ("real", "ours"))
+    assert ours == real and "first (init)" in ours

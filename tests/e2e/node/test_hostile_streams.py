@@ -213,3 +213,15 @@ def test_memory_suffices_while_the_budgets_for_sessions_and_connections_fill_up(
     stall_connections(server)
     leave_messages_unfinished(server)
     hold_proxied_upgrades(server)
+    server.kill()  # see the next test
+
+
+@pytest.mark.full
+@pytest.mark.isolated
+def test_server_stops_cleanly_although_a_process_does_not_read_its_input(server):
+    _, connection = upgrade("hostile", "box/exec?command=sleep&command=1000&stdin=1", WEBSOCKET + "v4.channel.k8s.io")
+    connection.settimeout(5)
+    with pytest.raises(TimeoutError):
+        for _ in range(10_000):
+            connection.sendall(message(bytes(60_000)))
+    server.stop()
