@@ -33,7 +33,10 @@ def container_of(pod):
 
 def create_pods(generation):
     """On each node, a pod that runs throughout, and one whose container the test ends."""
-    scripts = {"steady": "echo started; exec httpd -f -h /www", "restarted": "until test -e /tmp/end; do sleep 0.5; done"}
+    scripts = {
+        "steady": "echo started; exec httpd -f -h /www",
+        "restarted": "until test -e /tmp/end; do sleep 0.5; done",
+    }
     for node in cluster.nodes:
         for kind, script in scripts.items():
             name = f"{kind}-{generation}-{node}"

@@ -35,7 +35,9 @@ spec:
 @pytest.fixture(scope="module")
 def cluster():
     a, b, c = cluster = Cluster(servers="a", agents="bc")
-    registries = a.start().write("registries.yaml", {"mirrors": {"hub.test": {"endpoint": [f"http://{BRIDGE_IP}:5000"]}}})
+    registries = a.start().write(
+        "registries.yaml", {"mirrors": {"hub.test": {"endpoint": [f"http://{BRIDGE_IP}:5000"]}}}
+    )
     join = cluster.join_flags("--agent")
     for agent in b, c:
         agent.begin(*join, "--registries", registries)
@@ -154,6 +156,7 @@ def test_pvcs_keep_their_data(cluster, api):
     api.wait_list("pv", lambda volumes: not volumes)
 
 
+@pytest.mark.full
 @pytest.mark.isolated
 def test_killed_nodes_recover_and_take_the_pods_of_a_drained_one(cluster, web):
     a, b, c = cluster

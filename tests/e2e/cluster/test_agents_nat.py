@@ -8,9 +8,10 @@ import pytest
 
 import tools
 from clusters import PODS, Cluster, expire, join_at, move_out_as_advised, new_token
-from clusters import run_web_example, wait_for_exec, wait_for_kubelet, wait_for_pods
+from clusters import run_web_example, wait_for_kubelet, wait_for_pods
 from common import http_get, wait_for
 from manifests import BUSYBOX
+from pods import wait_exec
 from x509 import openssl
 
 each_node = pytest.mark.parametrize("node", "abc")
@@ -71,6 +72,7 @@ def test_exec_reaches_the_node(server, boxes, node):
     assert server.kubectl("exec", "-i", boxes[node], "--", "cat", input=f"to {node}").stdout == f"to {node}"
 
 
+@pytest.mark.full
 @each_node
 def test_files_are_copied_to_the_node_and_back(server, boxes, node, tmp_path):
     (tmp_path / "big").write_bytes(big := os.urandom(5 << 20))
@@ -122,7 +124,7 @@ def test_tunnel_ends_when_the_node_is_reachable(cluster, boxes):
     b.network.nft("table ip test { chain in { type filter hook input priority 0; }; }")
     b.network.nft(f"{rule} reject with tcp reset")
     b.begin(*join_at(a))
-    wait_for_exec(a.api, boxes["b"])
+    wait_exec(a.api, boxes["b"])
     # The server's probes carry no data and are not counted.
     b.network.nft(f"flush chain ip test in; {rule} ip length > 200 counter")
     wait_for("a direct connection", is_direct)
@@ -133,7 +135,7 @@ def test_agents_reconnect_after_a_server_restart(cluster, server, boxes):
     server.start()
     cluster.wait_for_nodes()
     for name in boxes.values():
-        wait_for_exec(server.api, name)
+        wait_exec(server.api, name)
 
 
 def test_node_renews_an_expired_certificate(cluster, boxes):
@@ -141,10 +143,11 @@ def test_node_renews_an_expired_certificate(cluster, boxes):
     c.stop()
     expire(a, c)
     c.begin(*join_at(a))
-    wait_for_exec(a.api, boxes["c"])
+    wait_exec(a.api, boxes["c"])
     openssl("x509", "-in", c.data / "pki/node.crt", "-noout", "-checkend", "86400")
 
 
+@pytest.mark.full
 @pytest.mark.isolated
 def test_node_that_was_removed_needs_a_token(cluster, boxes):
     a, _, c = cluster

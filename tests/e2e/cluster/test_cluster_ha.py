@@ -101,6 +101,7 @@ def test_wrong_join_is_refused(cluster, spare, flags, reason):
     spare.remove()
 
 
+@pytest.mark.full
 def test_join_at_an_unreachable_address_fails(cluster, spare):
     line = spare.refused("--server", "https://10.77.0.99:6443", "--token", new_token(cluster["a"]))
     assert "cannot join at https://10.77.0.99:6443" in line
@@ -146,6 +147,7 @@ def test_every_server_serves_with_the_credentials_of_the_first(cluster):
     b.api.wait("endpoints", "kubernetes", lambda found: len(found["subsets"][0]["addresses"]) == 3)
 
 
+@pytest.mark.full
 def test_servers_allocate_each_address_and_node_port_once(cluster):
     def create(number):
         for i in range(15):
@@ -184,6 +186,7 @@ def test_leader_is_partitioned(cluster, written):
     assert not cluster["a"].api.find("configmap", "lonely")
 
 
+@pytest.mark.full
 def test_leader_is_paused_and_resumed(cluster, written):
     leader = cluster.leader()
     with under_load(cluster.others(leader), written) as load, leader.paused():

@@ -4,8 +4,9 @@ import pytest
 
 from clusters import wait_for_status
 from common import run, text_of, wait_for
-from manifests import busybox_pod, claim_and_pod, manifest, pod_with_volume
+from manifests import busybox_pod, manifest
 from nodes import Server
+from pods import claim_and_pod, claimed, host_path, local, pod_with, volume_and_claim, wait_exec
 from s3_server import S3
 
 UNTIL_TOLD = "until test -e /tmp/end; do sleep 0.1; done"
@@ -155,7 +156,7 @@ def test_restored_snapshot_gets_its_data_back(server, tmp_path):
     server.stop()
     server.skiff("snapshot", "restore", tmp_path / "before")
     server.start(*NO_RETENTION)  # so the retained data has expired
-    wait_for("the restored pod", lambda: api.exec("restored", "true", ok=False).returncode == 0)
+    wait_exec(api, "restored")
     assert api.sh("restored", "ls /v") == "row\n"
     wait_for("the end of the newer pod", lambda: len(list(server.data.glob("kubelet/pods/*"))) == 1)
     wait_for("the removal of expired data", lambda: not expired.exists())
@@ -174,7 +175,7 @@ def test_lost_directory_is_not_replaced(server, api, tmp_path):
     api.sh("lost", "echo > /tmp/end", ok=False)
     api.wait("pod", "lost", lambda pod: "failed to open the volume" in str(pod["status"]))
     api.delete("pod", "lost")
-    api.create(claim_and_pod("lost")[1])
+    api.create(pod_with("lost", claimed("lost")))
     api.wait_event("lost", text=f"the data of volume {directory.name} is missing")
     touch(api, "pv", directory.name)
     wait_for_status(server, f"pvc {api.namespace}/lost has no data")
@@ -183,13 +184,6 @@ def test_lost_directory_is_not_replaced(server, api, tmp_path):
     touch(api, "pv", directory.name, None)
     assert shell(api, "lost", "ls /v") == "row"
     wait_for("the end of the warning", lambda: "has no data" not in server.skiff("status").stdout)
-
-
-def static_volume(name, **source):
-    anywhere = {"nodeSelectorTerms": [{"matchExpressions": [{"key": "kubernetes.io/os", "operator": "Exists"}]}]}
-    spec = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "nodeAffinity": {"required": anywhere}}
-    volume = manifest("PersistentVolume", name, spec={**spec, **source})
-    return volume, *claim_and_pod(name, UNTIL_TOLD, storageClassName="", volumeName=name)
 
 
 def test_other_lost_directories_are_not_replaced(api, tmp_path):
@@ -204,11 +198,12 @@ def test_other_lost_directories_are_not_replaced(api, tmp_path):
         (tmp_path / name).mkdir()
     run("mount", "-t", "tmpfs", "tmpfs", tmp_path / "disk")
     api.create(
-        *static_volume("local", local={"path": f"{tmp_path}/local"}),
-        *static_volume("disk", local={"path": f"{tmp_path}/disk"}),
-        *static_volume("claimed", hostPath={"path": f"{tmp_path}/claimed", "type": "Directory"}),
-        pod_with_volume("direct", UNTIL_TOLD, hostPath={"path": f"{tmp_path}/direct", "type": "Directory"}),
-        pod_with_volume("untyped", UNTIL_TOLD, hostPath={"path": f"{tmp_path}/untyped"}),
+        *volume_and_claim("local", local(tmp_path / "local")),
+        *volume_and_claim("disk", local(tmp_path / "disk")),
+        *volume_and_claim("claimed", host_path(tmp_path / "claimed", type="Directory")),
+        *(pod_with(name, claimed(name), UNTIL_TOLD) for name in ("local", "disk", "claimed")),
+        pod_with("direct", host_path(tmp_path / "direct", type="Directory"), UNTIL_TOLD),
+        pod_with("untyped", host_path(tmp_path / "untyped"), UNTIL_TOLD),
     )
     for name in names:
         shell(api, name, "true")
@@ -236,7 +231,7 @@ def test_volume_is_deleted_only_when_it_is_given_up(server, api):
 
 
 def test_update_does_not_enter_a_mount(server, api, tmp_path):
-    api.create(manifest("ConfigMap", "map", data={"key": "old"}), pod_with_volume("nested", configMap={"name": "map"}))
+    api.create(manifest("ConfigMap", "map", data={"key": "old"}), pod_with("nested", {"configMap": {"name": "map"}}))
     volume = directories_of(server, api, "nested")[0] / "volumes/kubernetes.io~configmap/v"
     planted = plant(tmp_path, "row")
     for point in volume / "disk", (volume / "..data").resolve() / "disk":  # as Bidirectional propagation does

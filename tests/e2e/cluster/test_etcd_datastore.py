@@ -86,6 +86,7 @@ def wait_for_recovery(cluster):
         server.wait_until_ready()
 
 
+@pytest.mark.full
 @pytest.mark.isolated
 def test_server_starts_only_with_etcd():
     server = Server("--datastore", "http://127.0.0.1:2379", ip=Etcd.IP)
@@ -108,6 +109,7 @@ def test_second_server_has_the_same_secret_and_revision(cluster):
     wait_for_endpoints(a, [a, b])
 
 
+@pytest.mark.full
 def test_wrong_joins_are_refused_and_can_be_corrected(cluster):
     spare, join = cluster.spare(), cluster.join_flags()
     line = spare.refused()
@@ -118,6 +120,7 @@ def test_wrong_joins_are_refused_and_can_be_corrected(cluster):
     wait_for("its removal", lambda: cluster["a"].api.request("DELETE", "/skiff/v1/servers/spare").status == 200)
 
 
+@pytest.mark.full
 def test_another_cluster_is_kept_out(cluster):
     stranger = with_prefix(cluster, "stranger", "/other").start()
     assert not stranger.api.find("secret", "pass")
@@ -144,6 +147,7 @@ def test_prefix_of_another_kubernetes_is_refused(cluster):
     assert stored(cluster.etcd, "/registry", "/registrz") == before
 
 
+@pytest.mark.full
 def test_new_ca_keeps_the_cluster(cluster):
     first, second = (with_prefix(cluster, name, "/renewed") for name in "de")
     first.start().stop()
@@ -168,6 +172,7 @@ def test_one_server_writes_and_the_other_sees(cluster):
         assert write(one, f"read-{i}") == revision_of(other.api.get("configmap", f"read-{i}"))
 
 
+@pytest.mark.full
 def test_no_increment_is_lost(cluster):
     def increment(server, times=50):
         while times > 0:

@@ -7,8 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from api import Api
-from clusters import PODS, Cluster, blocked, create_eventually, demo_pod, http_status, wait_for_endpoints
+from clusters import PODS, Cluster, blocked, create_eventually, http_status, wait_for_endpoints
 from common import TIMEOUT, text_of, wait_for
+from manifests import demo_pod
 
 WATCH = "/api/v1/namespaces/none/secrets?watch=true"
 FAILOVER_SECONDS = 20  # shorter than the timeouts of TCP and of requests, which would end a connection too

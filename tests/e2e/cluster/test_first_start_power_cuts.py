@@ -52,7 +52,9 @@ def cut_first_start(server, disk, syncs):
 
 
 @pytest.mark.time_limit(3600)
-@pytest.mark.parametrize("flags", [[], pytest.param(["--cluster-init"], marks=pytest.mark.full)], ids=["single", "raft"])
+@pytest.mark.parametrize(
+    "flags", [[], pytest.param(["--cluster-init"], marks=pytest.mark.full)], ids=["single", "raft"]
+)
 def test_server_starts_after_each_cut(flags, tmp_path, pytestconfig):
     server = Server(*flags)
     server.data = tmp_path / "skiff"

@@ -18,6 +18,7 @@ def cluster():
     return cluster
 
 
+@pytest.mark.full
 @pytest.mark.isolated
 def test_full_disk_is_reported_by_every_server():
     a, _, c = cluster = Cluster(*NO_NODE)

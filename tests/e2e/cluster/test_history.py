@@ -142,7 +142,10 @@ def test_history_and_exact_reads_outlive_the_process(server, api, skiff, before_
     check_exact_reads()
     page = api.get("namespace", None, limit=1, **exact)
     (first,) = page["items"]
-    names = [first["metadata"]["name"], *api.names("namespace", limit=100, **{"continue": page["metadata"]["continue"]})]
+    names = [
+        first["metadata"]["name"],
+        *api.names("namespace", limit=100, **{"continue": page["metadata"]["continue"]}),
+    ]
     assert names == sorted(set(names)) and api.namespace in names
 
 

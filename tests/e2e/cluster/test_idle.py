@@ -35,6 +35,7 @@ def test_idle_with_an_agent_and_simulated_nodes():
     check_becomes_idle(server)
 
 
+@pytest.mark.full
 def test_idle_with_raft():
     a, b = cluster = Cluster(*NO_NODE, servers="ab")
     a.start("--cluster-init")
@@ -42,5 +43,6 @@ def test_idle_with_raft():
     check_becomes_idle(a)
 
 
+@pytest.mark.full
 def test_idle_with_etcd():
     check_becomes_idle(Cluster(*NO_NODE, servers="a", datastore="etcd").start()["a"])

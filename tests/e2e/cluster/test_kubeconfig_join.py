@@ -4,12 +4,13 @@ import pytest
 
 import tools
 import x509
-from clusters import Cluster, join_at, moment, new_token, node_certificate, wait_for_exec
+from clusters import Cluster, join_at, moment, new_token, node_certificate
 from common import ROOT, run, wait_for
 from kubeconfig_agent import AUDIT_POLICY, audited_requests, cni_flags, install_cni, kubeconfig, kubelet_status
 from kubeconfig_agent import saved_credential, serving_certificate_verifies
 from manifests import BUSYBOX, busybox_pod
 from nodes import Agent
+from pods import wait_exec
 
 UNKNOWN_TOKEN = "abcdef.0123456789abcdef"
 # What upstream lets a node list or watch, and the field selector that it requires.
@@ -119,7 +120,7 @@ def test_cluster_authorizes_clients_of_the_kubelet(server, agent):
 def get_serving_certificate(server, agent):
     restart(agent, "--rotate-server-certificates")
     wait_for("the certificate", lambda: serving_certificate_verifies(agent, server.data / "pki/ca.crt"))
-    wait_for_exec(server.api, "box")
+    wait_exec(server.api, "box")
 
 
 def test_node_restarts_without_the_file_and_gets_a_serving_certificate(server, agent):

@@ -192,6 +192,7 @@ def test_fault_is_reported_until_it_is_repaired(cluster, server, broken, warning
     wait_for_status(server, GREEN)
 
 
+@pytest.mark.full
 def test_check_network_fails_too(cluster, server):
     with in_switch(f"ip saddr {PODS} drop")(*cluster):
         done = server.skiff("check", "network", "--probe-timeout", "1s", ok=False)
@@ -241,6 +242,7 @@ def occupy(node, port):
         return socket.create_server(("", port))
 
 
+@pytest.mark.full
 def test_ingress_lists_only_nodes_that_serve_it(cluster):
     def wait_for_addresses(*wanted):
         def matches(ingress):
@@ -260,6 +262,7 @@ def test_ingress_lists_only_nodes_that_serve_it(cluster):
     wait_for_status(a, GREEN)
 
 
+@pytest.mark.full
 def test_gateway_is_not_programmed_if_its_port_is_taken(cluster):
     def wait_for_listener(type, reason):
         def matches(gateway):

@@ -430,7 +430,9 @@ def write_database(volume, image):
     writer.skiff("image", "import", image)
     script = "initdb --locale=C -N /v/data && echo 'create table kept as select 42 n' | postgres --single -D /v/data"
     mounts, user = {"/v": {"hostPath": {"path": str(volume)}}}, {"runAsUser": 999, "runAsGroup": 999}
-    assert writer.run_script("local/postgres:1", script + " && echo done", mounts, securityContext=user).endswith("done")
+    assert writer.run_script("local/postgres:1", script + " && echo done", mounts, securityContext=user).endswith(
+        "done"
+    )
     writer.remove()
 
 

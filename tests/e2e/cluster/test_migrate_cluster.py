@@ -11,7 +11,8 @@ from api import Api, tls_context
 from clusters import SECRETS
 from common import wait_for
 from k3s_data import AGENT, AGENT_VOLUME, SERVER
-from manifests import BUSYBOX, pod_with_volume
+from manifests import BUSYBOX
+from pods import add_ephemeral, claimed, container, pod_with
 from systemd_machines import SystemdMachine
 
 K3S = "/var/lib/rancher/k3s"
@@ -60,14 +61,13 @@ def move_node(first, machine, name, flags):
 
 
 def check_the_agents_volume_and_network(api, agent):
-    api.create(pod_with_volume("reader", persistentVolumeClaim={"claimName": "readings"}))
+    api.create(pod_with("reader", claimed("readings")))
     address = api.wait_ready("reader")["status"]["podIP"]
     wait_for("the volume's data", lambda: api.sh("reader", "cat /v/file", ok=False) == "21")
     wait_for("a pod on the server", lambda: "hello" in api.sh("reader", "timeout 10 wget -qO- http://web", ok=False))
     # The script that uninstalls k3s deletes the names of all pods' network namespaces.
     agent.shell("cd /run/netns; for name in cni-*; do ip netns delete $name; done")
-    later = {"name": "later", "image": BUSYBOX, "command": ["sleep", "1000"]}
-    api.patch("pod", "reader", {"spec": {"ephemeralContainers": [later]}}, subresource="ephemeralcontainers")
+    add_ephemeral(api, "reader", container("later"))
     wait_for(
         "a new container in the pod's network",
         lambda: address in api.sh("reader", "cat /proc/net/fib_trie", container="later", ok=False).split(),

@@ -58,7 +58,9 @@ def insert_chart(k3s, namespace, name, condition, **spec):
         "roleRef": {"apiGroup": rbac, "kind": "ClusterRole", "name": "cluster-admin"},
         "subjects": [{"kind": "ServiceAccount", "name": f"helm-{name}", "namespace": namespace}],
     }
-    insert(k3s, "clusterrolebindings", f"{rbac}/v1", "ClusterRoleBinding", f"helm-{namespace}-{name}", applied, **binding)
+    insert(
+        k3s, "clusterrolebindings", f"{rbac}/v1", "ClusterRoleBinding", f"helm-{namespace}-{name}", applied, **binding
+    )
     return applied
 
 
@@ -83,7 +85,9 @@ def k3s():
     insert_crd(k3s, "helmcharts", "HelmChart", "helm.cattle.io", anything)
     insert_crd(k3s, "addons", "Addon", "k3s.cattle.io", {"type": "object", "properties": {"spec": anything}})
     # The recording has a release and claims for the first.
-    insert_chart(k3s, "default", "web", "Complete", chart="web", valuesSecrets=[{"name": "password", "keys": ["password"]}])
+    insert_chart(
+        k3s, "default", "web", "Complete", chart="web", valuesSecrets=[{"name": "password", "keys": ["password"]}]
+    )
     insert_chart(k3s, "default", "unused", "Failed", chart="a")
     k3s_data.write(k3s / "server/static/charts/a.tgz", "archive")
     applied = insert_chart(k3s, "kube-system", "same", "Complete", timeout="5m0s", **STATIC)
@@ -106,7 +110,15 @@ def k3s():
     guarded = {"annotations": {"traefik.ingress.kubernetes.io/router.middlewares": "auth@file"}}
     insert(k3s, "ingress", "networking.k8s.io/v1", "Ingress", "default/guarded", guarded, spec=backend)
     default = {"annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}}
-    insert(k3s, "ingressclasses", "networking.k8s.io/v1", "IngressClass", "own", default, spec={"controller": "a.example/b"})
+    insert(
+        k3s,
+        "ingressclasses",
+        "networking.k8s.io/v1",
+        "IngressClass",
+        "own",
+        default,
+        spec={"controller": "a.example/b"},
+    )
     default = {"annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}
     insert(k3s, "storageclasses", "storage.k8s.io/v1", "StorageClass", "fast", default, provisioner="a.example/b")
     k3s_data.delete_object(k3s / "server/db/state.db", "storageclasses/local-path")

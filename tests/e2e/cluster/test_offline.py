@@ -13,9 +13,10 @@ import pytest
 import images
 import node_state
 from api import Api
-from clusters import BRIDGE_IP, Cluster, attach_network, expire, join_at, wait_for_exec
+from clusters import BRIDGE_IP, Cluster, attach_network, expire, join_at
 from common import ROOT, run, text_of, wait_for
-from manifests import BUSYBOX, busybox_pod, claim_and_pod, manifest, service
+from manifests import BUSYBOX, busybox_pod, manifest, service
+from pods import claim, claimed, wait_exec
 
 pytestmark = [pytest.mark.isolated, pytest.mark.long]
 
@@ -93,11 +94,10 @@ def pod(name, node, script=None, volume=None, container=None, **spec):
     return busybox_pod(name, script, {"volumeMounts": mounts, **(container or {})}, {"labels": {"app": name}}, **spec)
 
 
-def with_claim(name, node, **claim):
+def with_claim(name, node, **spec):
     """It counts its starts in its volume."""
     script = f"echo start >> /v/starts; cat /v/starts > /host/{name}; exec sleep 1000"
-    volume = {"persistentVolumeClaim": {"claimName": name}}
-    return claim_and_pod(name, **claim)[0], pod(name, node, script, volume, nodeSelector={"one": "1"})
+    return claim(name, **spec), pod(name, node, script, claimed(name), nodeSelector={"one": "1"})
 
 
 def add_static_pod(agent, name):
@@ -209,7 +209,7 @@ def reconnect(cluster):
     wait_for_page("changed")
     wait_for_starts(ordinary=2)
     api.wait_phase("late-c", "Running")
-    wait_for_exec(api, "web")
+    wait_exec(api, "web")
     api.wait("pod", "web", lambda web: web["status"]["podIP"] != address)
     api.wait("csinode", "b", lambda node: [driver["name"] for driver in node["spec"]["drivers"] or []] == ["disk.test"])
     assert set(b.shims()) == shims and starts("early") == 2, "pods were restarted"

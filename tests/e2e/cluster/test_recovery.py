@@ -7,10 +7,12 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import sandbox
-from clusters import PODS, SECRETS, Cluster, create_eventually, demo_pod, join_at, new_token
+from clusters import PODS, SECRETS, Cluster, create_eventually, join_at, new_token
 from common import ROOT, run, wait_for
-from manifests import manifest
+from manifests import demo_pod, manifest
 from nodes import Agent
+
+pytestmark = pytest.mark.full
 
 # A drain leaves its pod.
 DAEMON = """
@@ -123,7 +125,6 @@ def reset_on_a_server_that_is_behind(cluster):
     wait_for("the end of the lost pod", lambda: not lost_pod & set(agent.shims()), 30)
 
 
-@pytest.mark.full
 @pytest.mark.isolated
 def test_agent_follows_repeated_restores_and_a_reset(cluster):
     first = restore(cluster)
@@ -138,7 +139,6 @@ def check_ends_and_rejoins(cluster, server):
     rejoin(cluster, server)
 
 
-@pytest.mark.full
 class TestRemoval:
     @pytest.fixture(autouse=True)
     def pod_on_c(self, cluster):

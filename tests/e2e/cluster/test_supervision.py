@@ -9,17 +9,17 @@ import time
 import pytest
 
 from api import ALL
-from clusters import MAPS, PODS, Cluster, curl, demo_pod, http_status, named, wait_for_pods, wait_for_status
+from clusters import MAPS, PODS, Cluster, curl, http_status, named, wait_for_pods, wait_for_status
 from common import SANITIZER, SKIFF, TIMEOUT, run, text_of, wait_for
-from manifests import deployment, manifest, network_policy, service
-from networks import exchange
+from manifests import demo_pod, deployment, manifest, network_policy, service
+from networks import dns_query, exchange
 from node_state import children_of
 
 CONTAINED = {"main", "images", "tunnel"}  # an exception ends only the operation that threw it
 AGENT_COMPONENTS = """runtime kubelet proxy dns ingress pod-network network-policy node-informers certificates server-list
     incident-reporter""".split()
 SYMBOLS = SKIFF if SANITIZER else SKIFF + ".debug"  # only the release binary is stripped
-QUERY = b"\0\1\1\0\0\1\0\0\0\0\0\0\3web\7default\3svc\7cluster\5local\0\0\1\0\1"
+QUERY = dns_query("web.default.svc.cluster.local")
 
 
 @pytest.fixture(scope="module")
@@ -245,6 +245,8 @@ def test_quarantined_policy_allows_nothing(cluster):
     crash_twice(a, a, "crash:network-policy:rules:fatal", network_policy("fatal", "on-a", ingress=[{}]))
     wait_for_status(a, "networkpolicies.networking.k8s.io default/fatal is quarantined")
     wait_for("isolation", lambda: not curl(b.network, address))
+    # A node keeps its watch of all pods after the last policy is gone, but may then no longer start it again.
+    b.expected_refusal = "cannot (list|watch) resource ..pods.* at the cluster scope"
     a.api.delete("networkpolicy", "fatal")
     wait_for("the pod", lambda: curl(b.network, address))
     wait_for_release(a)

@@ -4,8 +4,9 @@ import pytest
 from api import ApiError, condition
 from clusters import store_revision
 from common import SKIFF, on_terminal, wait_for
-from manifests import binding, busybox_pod, claim_and_pod, manifest, service
+from manifests import binding, busybox_pod, manifest, service
 from nodes import Server
+from pods import claim, claim_and_pod, claimed, pod_with
 
 CRD = "crd", "widgets.test.example"
 WIDGET = """
@@ -75,8 +76,8 @@ def shell(api, pod, script):
     return api.sh(pod, script).strip()
 
 
-def volume_of(api, claim):
-    return api.get("pvc", claim)["spec"]["volumeName"]
+def volume_of(api, name):
+    return api.get("pvc", name)["spec"]["volumeName"]
 
 
 def test_namespace_comes_back_with_its_data(server, api, app):
@@ -100,7 +101,7 @@ def test_recreated_namespace_is_not_taken_for_the_old_one(server, api, app):
     before = store_revision(api)
     api.delete("namespace", app)
     server.api.create(web)  # takes the node port
-    api.create_namespace(app).create(claim_and_pod("files")[0])
+    api.create_namespace(app).create(claim("files"))
     for args in [], ["pvc/files"]:
         refused = server.skiff("undo", "-n", app, *args, "--to-revision", before, ok=False)
         assert "persistentvolumeclaim/files cannot be restored" in refused.stderr
@@ -113,7 +114,7 @@ def test_recreated_namespace_is_not_taken_for_the_old_one(server, api, app):
 
 def test_deleting_a_claim_is_confirmed(server, api):
     undo = [SKIFF, "undo", "-n", api.namespace, "--to-revision", str(store_revision(api)), "--data-dir", server.data]
-    api.create(claim_and_pod("newer")[0])
+    api.create(claim("newer"))
     code, output = on_terminal(undo, "\n")
     assert code == 1 and "persistentvolumeclaim/newer" in output and "[y/N]" in output
     assert "deletionTimestamp" not in api.get("pvc", "newer")["metadata"]
@@ -121,6 +122,7 @@ def test_deleting_a_claim_is_confirmed(server, api):
     assert code == 0 and "persistentvolumeclaim/newer deleted" in output
 
 
+@pytest.mark.full
 @pytest.mark.isolated
 def test_incomplete_undo_is_refused(server, api, app):
     api.create(manifest("ConfigMap", "sealed", data={"a": "1"}), service("web", "web", [{"port": 80}], type="NodePort"))
@@ -182,12 +184,14 @@ def test_another_namespace_cannot_take_the_data(server, api, app):
     api.delete("pod", "files")
     api.delete("pvc", "files")
     wait_for("the retained data", (server.data / f"storage/.released/{app}_{volume}").exists)
-    other.create(*claim_and_pod("thief", metadata={"annotations": {"skiff.io/restore-from-volume": volume}}))
+    thief, pod = claim_and_pod("thief")
+    thief["metadata"]["annotations"] = {"skiff.io/restore-from-volume": volume}
+    other.create(thief, pod)
     other.wait_event("thief", text="does not retain its data")
     other.delete("pod", "thief")
     other.delete("pvc", "thief")
     server.skiff("undo", "pvc", "files", "-n", app)
-    api.create(claim_and_pod("files")[1])
+    api.create(pod_with("files", claimed("files")))
     assert shell(api, "files", "cat /v/row") == "files"
 
 

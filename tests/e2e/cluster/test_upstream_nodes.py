@@ -8,9 +8,10 @@ import pytest
 from clusters import BRIDGE, BRIDGE_IP, Cluster, named
 from common import run, wait_for
 from manifests import manifest
+from networks import dns_query
 
 OTHER_NODE = "10.77.0.253"
-QUERY = struct.pack(">6H", 1, 0x100, 1, 0, 0, 0) + b"\x0akubernetes\x07default\x03svc\x07cluster\x05local\0\0\1\0\1"
+QUERY = dns_query()
 
 
 @pytest.fixture(scope="module")

@@ -12,7 +12,6 @@ import urllib.request
 import sandbox
 from api import CONNECTION_ERRORS, is_ready
 from common import ROOT, TIMEOUT, run, sh, wait_for
-from manifests import manifest
 from networks import BRIDGE_MAC, Network
 from nodes import Agent, Server
 from slowdown import scaled
@@ -195,10 +194,6 @@ def named(name, **fields):
     return {"metadata": {"name": name}, **fields}
 
 
-def demo_pod(name, **spec):
-    return manifest("Pod", name, spec={"containers": [{"name": "c", "image": "skiff/demo"}], **spec})
-
-
 def store_revision(api):
     return api.expect(200, "GET", "/skiff/v1/store")["revision"]
 
@@ -219,10 +214,6 @@ def run_web_example(api, replicas):
     return wait_for_pods(api, "web", replicas)
 
 
-def wait_for_exec(api, pod):
-    wait_for(f"a command in {pod}", lambda: api.exec(pod, "true", ok=False).returncode == 0)
-
-
 def wait_for_kubelet(server, node):
     wait_for(f"the kubelet of {node}", lambda: http_status(server, f"/api/v1/nodes/{node.name}/proxy/healthz") == 200)
 
@@ -236,7 +227,9 @@ def wait_for_endpoints(at, servers, seconds=TIMEOUT):
     """Until the Service `kubernetes` leads to exactly these servers."""
 
     def matches(found):
-        return sorted(ip for one in found["endpoints"] or [] for ip in one["addresses"]) == sorted(s.ip for s in servers)
+        return sorted(ip for one in found["endpoints"] or [] for ip in one["addresses"]) == sorted(
+            s.ip for s in servers
+        )
 
     return at.api.wait("endpointslice", "kubernetes", matches, seconds=seconds)
 

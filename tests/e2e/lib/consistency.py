@@ -5,9 +5,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from api import condition
-from clusters import MAPS, NO_NODE, PODS, Cluster, blocked, create_eventually, demo_pod, http_status, named
+from clusters import MAPS, NO_NODE, PODS, Cluster, blocked, create_eventually, http_status, named
 from common import wait_for
-from manifests import binding, deployment, manifest
+from manifests import binding, demo_pod, deployment, manifest
 
 ROUNDS = 5
 
@@ -105,7 +105,8 @@ class Checks:
             api = first.create_namespace(f"q{i}")
             pods = api.path("pod")
             api.create(manifest("ResourceQuota", "q", spec={"hard": {"pods": "5"}}))
-            statuses = at_once(cluster, [(pods, demo_pod(f"p{n}", nodeName="absent")) for n in range(24)])
+            spec = {"nodeName": "absent", "terminationGracePeriodSeconds": 30}
+            statuses = at_once(cluster, [(pods, demo_pod(f"p{n}", **spec)) for n in range(24)])
             assert statuses == [201] * 5 + [403] * 19, f"a quota of 5: {statuses}"
             names = api.names("pod")
             assert len(names) == 5, names

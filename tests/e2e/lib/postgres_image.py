@@ -47,7 +47,9 @@ spec:
 
 def packages():
     """PostgreSQL and the libraries it may load, of what Debian would install on an empty machine."""
-    planned = run("apt-get", "-s", "-o", "Dir::State::status=/dev/null", "--no-install-recommends", "install", "postgresql")
+    planned = run(
+        "apt-get", "-s", "-o", "Dir::State::status=/dev/null", "--no-install-recommends", "install", "postgresql"
+    )
     names = re.findall(r"^Inst (\S+)", planned.stdout, re.MULTILINE)
     # The JIT compiler is optional, and larger than the rest.
     return [
