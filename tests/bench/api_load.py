@@ -3,9 +3,9 @@ import select
 import subprocess
 
 from cluster_bench import TOKEN
-from harness import ROOT, check
+from common import BUILD
 
-PROGRAM = ROOT / "build" / "tests" / "bench" / "api_load"
+PROGRAM = BUILD / "tests" / "bench" / "api_load"
 TIMEOUT = 120
 
 

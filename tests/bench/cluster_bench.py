@@ -1,33 +1,28 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """A whole server, measured from outside: size, starts, time to Ready, memory, idle CPU and writes, durable creates.
 docs/comparison.md has its figures."""
-import http.client
-import json
 import os
 import pathlib
 import re
-import ssl
 import subprocess
 import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e" / "lib"))
-import harness  # noqa: E402
-from harness import Cluster, http_get  # noqa: E402,F401
+import sandbox
+import tools
+from api import Api, is_ready
+from common import ROOT, metric_value, wait_for
+from node_state import memory_of
+from nodes import Server
 
 IDLE_SECONDS = int(os.environ.get("IDLE_SECONDS", "60"))
-WEB = str(harness.ROOT / "configs" / "examples" / "web.yaml")
-TOKEN = "bench-token"
-
-
-def prepare():
-    harness.fetch_kubectl()
-    harness.enter_namespace()
+WEB = ROOT / "configs/examples/web.yaml"
+TOKEN = "admin"  # of Server.with_users()
 
 
 def rss_mb(pid):
-    text = pathlib.Path(f"/proc/{pid}/status").read_text()
-    return int(re.search(r"VmRSS:\s+(\d+)", text).group(1)) / 1024
+    return memory_of(pid, "VmRSS") / 2**20
 
 
 def own_mb(pid):
@@ -51,64 +46,38 @@ def written_bytes(pid):
     return int(re.search(r"write_bytes: (\d+)", text).group(1))
 
 
-def request(path):
-    connection = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=1, context=ssl._create_unverified_context())
-    connection.request("GET", path, headers={"Authorization": "Bearer " + TOKEN})
-    return connection.getresponse().read()
+def answers(api):
+    return api.attempt("GET", "/readyz", timeout=1).status == 200
 
 
-def node_is_ready():
-    nodes = json.loads(request("/api/v1/nodes")).get("items", [])
-    return any(
-        c["type"] == "Ready" and c["status"] == "True" for node in nodes for c in node["status"].get("conditions", [])
-    )
+def node_is_ready(api):
+    return any(map(is_ready, api.expect(200, "GET", "/api/v1/nodes")["items"]))
 
 
-def start(cluster, *probes):
+def start(server, *probes):
     """Seconds from exec until each probe in turn is true, asked every millisecond."""
-    began, out = time.monotonic(), []
-    cluster.process = subprocess.Popen(
-        [cluster.skiff, "server", "--data-dir", str(cluster.data)] + cluster.flags,
-        stdout=cluster.log,
-        stderr=cluster.log,
-        start_new_session=True,
-    )
-    while time.monotonic() - began < 20:
-        try:
-            if probes[len(out)]():
-                out.append(time.monotonic() - began)
-                if len(out) == len(probes):
-                    return out
-                continue
-        except OSError:
-            pass
-        time.sleep(0.001)
-    raise SystemExit("not ready within 20 s: " + cluster.tail())
+    api, began, seconds = Api(token=TOKEN), time.monotonic(), []
+    server.begin()
+    for probe in probes:
+        wait_for(probe.__name__, lambda: probe(api), 20, 0.001)
+        seconds.append(time.monotonic() - began)
+    return seconds
 
 
-def answers():
-    return request("/readyz") == b"ok"
-
-
-def ready_after_exec(cluster):
-    return start(cluster, answers)[0]
-
-
-def fifty_pods(cluster):
+def fifty_pods(server):
     """0 to 50 pods, and what they cost."""
-    cluster.kubectl("scale", "deployment/web", "--replicas=0")
-    harness.wait_for("no pod", lambda: not cluster.json("get", "pods")["items"], 60)
+    server.kubectl("scale", "deployment/web", "--replicas=0")
+    server.api.wait_list("pod", lambda pods: not pods)
     began = time.monotonic()
-    cluster.kubectl("scale", "deployment/web", "--replicas=50")
-    path = "/apis/apps/v1/namespaces/default/deployments/web"
-    harness.wait_for("50 Ready", lambda: json.loads(request(path))["status"].get("readyReplicas") == 50, 60, 0.005)
+    server.kubectl("scale", "deployment/web", "--replicas=50")
+    server.api.wait_rollout("deployment", "web")
     print(f"0 to 50 Ready pods              {time.monotonic() - began:8.2f} s")
-    shims = cluster.shims()
-    print(f"server and {len(shims)} shims resident    {rss_mb(cluster.process.pid) + sum(map(own_mb, shims)):8.1f} MB")
+    shims = server.shims()
+    print(f"server and {len(shims)} shims resident    {rss_mb(server.process.pid) + sum(map(own_mb, shims)):8.1f} MB")
 
 
-def creates(cluster, connections=64, seconds=10, prefix="b"):
-    script = cluster.data / "create.lua"
+def creates(server, connections=64, seconds=10, prefix="b"):
+    script = server.data / "create.lua"
     script.write_text(
         "local n, id = 0, 0\nlocal threads = 0\n"
         'function setup(thread) threads = threads + 1; thread:set("id", threads) end\n'
@@ -131,9 +100,8 @@ def creates(cluster, connections=64, seconds=10, prefix="b"):
     return rate, p99, int(bad.group(1)) if bad else 0
 
 
-def keys(cluster):
-    text = cluster.kubectl("get", "--raw=/metrics").stdout
-    return int(float(re.search(r"^skiff_store_keys (\S+)", text, re.M).group(1)))
+def keys(server):
+    return int(metric_value(server.api.text("/metrics"), "skiff_store_keys"))
 
 
 def fsyncs_per_second(directory, seconds=2):
@@ -156,19 +124,19 @@ def etcd_puts(bench, directory):
     return (float(found.group(1)), float(found.group(2))) if found else None
 
 
-def durable_creates(cluster, bench, turns=3):
+def durable_creates(server, bench, turns=3):
     """Creates, and etcd's puts and the bare disk beside them in turns, since the machine is not the same all the time."""
     ratios = []
     for turn in range(turns):
-        before = keys(cluster)
-        rate, p99, bad = creates(cluster, seconds=5, prefix=f"b{turn}")
-        created = keys(cluster) - before
+        before = keys(server)
+        rate, p99, bad = creates(server, seconds=5, prefix=f"b{turn}")
+        created = keys(server) - before
         print(
             f"durable creates, 64 connections {rate:8.0f} /s    (goal 5000), p99 {p99:.1f} ms (goal 50), {bad} refused, {created} new keys"
         )
-        fsyncs = fsyncs_per_second(cluster.data)
+        fsyncs = fsyncs_per_second(server.data)
         print(f"  beside them: one bare fdatasync after another {fsyncs:.0f}/s; ratio {rate / fsyncs:.2f}")
-        etcd = etcd_puts(bench, cluster.data) if bench else None
+        etcd = etcd_puts(bench, server.data) if bench else None
         if etcd:
             print(f"  beside them: etcd {etcd[0]:.0f} puts/s, p99 {etcd[1]:.1f} ms; ratio {rate / etcd[0]:.2f}")
             ratios.append(rate / etcd[0])
@@ -179,47 +147,44 @@ def durable_creates(cluster, bench, turns=3):
 
 
 def main():
-    cluster = Cluster().with_admin_token(TOKEN)
-    try:
-        size = os.path.getsize(cluster.skiff) / 1e6
+    tools.kubectl()  # its download is not to be measured
+    sandbox.enter(host_disk=True)
+    server = Server().with_users()
+    with sandbox.script():
+        size = os.path.getsize(server.binary) / 1e6
         print(f"binary                          {size:8.1f} MB    (goal 20)")
-        ready, node = start(cluster, answers, node_is_ready)
+        ready, node = start(server, answers, node_is_ready)
         print(f"first start to /readyz          {ready * 1000:8.0f} ms    (goal 300)")
         print(f"first start to a Ready node     {node * 1000:8.0f} ms")
-        cluster.stop()
+        server.stop()
         starts = []
         for _ in range(5):
-            starts.append(ready_after_exec(cluster) * 1000)
-            cluster.stop()
+            starts.append(start(server, answers)[0] * 1000)
+            server.stop()
         print(
             f"start to /readyz, median of 5   {sorted(starts)[2]:8.0f} ms    (goal 50; {min(starts):.0f}..{max(starts):.0f})"
         )
-        cluster.start()
-        harness.wait_for("a node", lambda: "Ready" in cluster.kubectl("get", "nodes").stdout)
+        server.start()
+        server.api.wait_list("node", lambda nodes: any(map(is_ready, nodes)))
         began = time.monotonic()
-        cluster.kubectl("apply", "-f", WEB)
-        harness.wait_for(
-            "3 Ready", lambda: cluster.json("get", "deployment", "web")["status"].get("readyReplicas") == 3, 30, 0.01
-        )
+        server.kubectl("apply", "-f", WEB)
+        server.api.wait_rollout("deployment", "web")
         print(f"apply of 3 replicas to 3 Ready  {time.monotonic() - began:8.2f} s     (goal 1)")
         time.sleep(5)
-        pid = cluster.process.pid
+        pid = server.process.pid
         cpu, io = cpu_seconds(pid), written_bytes(pid)
         time.sleep(IDLE_SECONDS)
         share = (cpu_seconds(pid) - cpu) / IDLE_SECONDS * 100
         per_hour = (written_bytes(pid) - io) / IDLE_SECONDS * 3600 / 1000
-        shims = [rss_mb(p) for p in cluster.shims()]
+        shims = [rss_mb(p) for p in server.shims()]
         print(f"server resident                 {rss_mb(pid):8.1f} MB    (goal 25)")
         print(f"a shim resident, largest of {len(shims)}   {max(shims):8.2f} MB    (goal 2)")
         print(f"idle CPU over {IDLE_SECONDS} s             {share:8.2f} %     (goal 0.2)")
         print(f"idle writes                     {per_hour:8.0f} KB/h  (goal 50)")
-        fifty_pods(cluster)
-        print(f"durable creates, 16 connections {creates(cluster, 16, 5, 'few')[0]:8.0f} /s")
-        durable_creates(cluster, sys.argv[1] if len(sys.argv) > 1 else None)
-    finally:
-        cluster.remove()
+        fifty_pods(server)
+        print(f"durable creates, 16 connections {creates(server, 16, 5, 'few')[0]:8.0f} /s")
+        durable_creates(server, sys.argv[1] if len(sys.argv) > 1 else None)
 
 
 if __name__ == "__main__":
-    prepare()
     main()

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """./dev bench envelope: runs the largest cluster that Kubernetes supports, 5,000 nodes and 150,000 pods, on a complete
 `skiff server` with its durable store. The nodes are simulated.
 
@@ -9,8 +9,6 @@ single pods of the large Deployment, and delete that Deployment and the namespac
 Another client sends a GET every 20 ms meanwhile. "stall" is the CPU time that the event loop uses while one such request is
 unanswered; unlike the latencies, it hardly depends on other load on the machine."""
 import argparse
-import http.client
-import json
 import pathlib
 import re
 import resource
@@ -19,37 +17,32 @@ import threading
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e" / "lib"))
-import harness
-from cluster_bench import cpu_seconds
-from harness import check, wait_for
+import sandbox
+from api import CONNECTION_ERRORS, Api, ApiError
+from cluster_bench import TOKEN, cpu_seconds
+from common import wait_for
 from inflate import loop_seconds
-from rest import RestCluster
+from node_state import memory_of
+from nodes import Server
 
 SMALL_REPLICAS = 100
 DEPLOYMENTS_PER_NAMESPACE = 30
 PROBE_SECONDS = 0.02
 REPLACED_PODS = 20
+api = Api(token=TOKEN)
 
 
-class Connection:
-    def __init__(self, cluster):
-        self.http = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=300, context=cluster.tls)
-
-    def call(self, method, path, body=None):
-        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        self.http.request(
-            method, path, body and json.dumps(body), {"Authorization": "Bearer admin", "Content-Type": kind}
-        )
-        response = self.http.getresponse()
-        data = response.read()
-        assert response.status < 300, f"{method} {path}: {response.status} {data[:400]}"
-        return json.loads(data) if response.getheader("Content-Type") == "application/json" else data.decode()
+def call(method, path, body=None):
+    response = api.request(method, path, body, timeout=300)
+    if response.status >= 300:
+        raise ApiError(f"{method} {path}", response)
+    return response.body
 
 
 class Prober(threading.Thread):
-    def __init__(self, cluster):
+    def __init__(self, pid):
         super().__init__(daemon=True)
-        self.pid, self.connection = cluster.process.pid, Connection(cluster)
+        self.pid = pid
         self.latencies, self.stalls, self.stopped, self.error = [], [], False, None
         self.start()
 
@@ -57,13 +50,13 @@ class Prober(threading.Thread):
         try:
             while not self.stopped:
                 began, busy = time.monotonic(), loop_seconds(self.pid)
-                self.connection.call("GET", "/api/v1/namespaces/default")
+                call("GET", "/api/v1/namespaces/default")
                 latency, stall = time.monotonic() - began, loop_seconds(self.pid) - busy
                 # The requests that were due during a slow one would have waited too.
                 for samples, seconds in ((self.latencies, latency), (self.stalls, stall)):
                     samples += [seconds - i * PROBE_SECONDS for i in range(max(1, int(seconds / PROBE_SECONDS)))]
                 time.sleep(max(0, PROBE_SECONDS - latency))
-        except (OSError, http.client.HTTPException, harness.Failure) as error:
+        except (*CONNECTION_ERRORS, ApiError) as error:
             self.error = error
 
     def stop(self):
@@ -114,20 +107,16 @@ class Envelope:
             self.deployments.append(
                 (f"load-{i // DEPLOYMENTS_PER_NAMESPACE}", f"small-{i}", min(SMALL_REPLICAS, options.pods - first))
             )
-        self.cluster = RestCluster()
-        self.cluster.flags[:2] = ["--sim-nodes", str(options.nodes)]  # instead of --disable
-        self.cluster.before_exec = lambda: resource.setrlimit(resource.RLIMIT_DATA, (options.memory << 30,) * 2)
-        self.api = None
+        self.server = Server("--sim-nodes", options.nodes).with_users()
+        self.server.options["preexec_fn"] = lambda: resource.setrlimit(
+            resource.RLIMIT_DATA, (options.memory << 30,) * 2
+        )
 
     def wait(self, what, probe):
         wait_for(what, probe, self.options.timeout, 0.1)
 
-    def start(self):
-        self.cluster.start(self.options.timeout)
-        self.api = Connection(self.cluster)
-
     def status(self, prefix, plural, namespace, name):
-        return self.api.call("GET", f"{prefix}/namespaces/{namespace}/{plural}/{name}").get("status", {})
+        return call("GET", f"{prefix}/namespaces/{namespace}/{plural}/{name}").get("status", {})
 
     def wait_rolled_out(self, namespace, name, replicas, generation=1):
         def done():
@@ -151,7 +140,7 @@ class Envelope:
         def listed(path):
             token = ""
             while True:
-                page = self.api.call("GET", f"{path}&limit=500&continue={token}")
+                page = call("GET", f"{path}&limit=500&continue={token}")
                 yield from page["items"]
                 if not (token := page["metadata"].get("continue")):
                     return
@@ -176,30 +165,29 @@ class Envelope:
         """Waits for a second in which the server uses less than 5% of a CPU."""
 
         def idle():
-            before = cpu_seconds(self.cluster.process.pid)
+            before = cpu_seconds(self.server.process.pid)
             time.sleep(1)
-            return cpu_seconds(self.cluster.process.pid) - before < 0.05
+            return cpu_seconds(self.server.process.pid) - before < 0.05
 
         self.wait("an idle server", idle)
 
     def register_nodes(self):
         self.wait(
             "the nodes",
-            lambda: self.api.call("GET", "/api/v1/nodes?limit=1")["metadata"].get("remainingItemCount", 0)
-            >= self.options.nodes,
+            lambda: call("GET", "/api/v1/nodes?limit=1")["metadata"].get("remainingItemCount", 0) >= self.options.nodes,
         )
 
     def create(self):
         for namespace in sorted({d[0] for d in self.deployments} - {"default"}):
-            self.api.call("POST", "/api/v1/namespaces", {"metadata": {"name": namespace}})
+            call("POST", "/api/v1/namespaces", {"metadata": {"name": namespace}})
         for namespace, name, replicas in self.deployments:
             for prefix, plural, body in workload(name, replicas):
-                self.api.call("POST", f"{prefix}/namespaces/{namespace}/{plural}", body)
+                call("POST", f"{prefix}/namespaces/{namespace}/{plural}", body)
         for deployment in self.deployments:
             self.wait_rolled_out(*deployment)
 
     def update(self):
-        self.api.call(
+        call(
             "PATCH",
             "/apis/apps/v1/namespaces/default/deployments/large",
             {"spec": {"template": {"metadata": {"annotations": {"version": "2"}}}}},
@@ -209,7 +197,7 @@ class Envelope:
     def scale_new(self):
         """Ends when the controllers, the scheduler and the nodes all work."""
         for prefix, plural, body in workload("new", 1):
-            self.api.call("POST", f"{prefix}/namespaces/kube-public/{plural}", body)
+            call("POST", f"{prefix}/namespaces/kube-public/{plural}", body)
         self.wait_rolled_out("kube-public", "new", 1)
 
     def replace_pods(self):
@@ -219,30 +207,28 @@ class Envelope:
             return name in [pod["metadata"]["name"] for pod in first_pods()]
 
         def first_pods():
-            return self.api.call("GET", f"/api/v1/namespaces/default/pods?limit={REPLACED_PODS}")["items"]
+            return call("GET", f"/api/v1/namespaces/default/pods?limit={REPLACED_PODS}")["items"]
 
         for name in [pod["metadata"]["name"] for pod in first_pods()]:
-            self.api.call("DELETE", "/api/v1/namespaces/default/pods/" + name)
+            call("DELETE", "/api/v1/namespaces/default/pods/" + name)
             self.wait("the deletion of " + name, lambda: not exists(name))
             time.sleep(1.5)  # longer than the controllers' batching delays
 
     def delete(self):
-        self.api.call("DELETE", "/apis/apps/v1/namespaces/default/deployments/large")
+        call("DELETE", "/apis/apps/v1/namespaces/default/deployments/large")
         namespaces = {d[0] for d in self.deployments} - {"default"}
         for namespace in sorted(namespaces):
-            self.api.call("DELETE", "/api/v1/namespaces/" + namespace)
+            call("DELETE", "/api/v1/namespaces/" + namespace)
         self.wait(
-            "the deletion of the pods",
-            lambda: not self.api.call("GET", "/api/v1/namespaces/default/pods?limit=1")["items"],
+            "the deletion of the pods", lambda: not call("GET", "/api/v1/namespaces/default/pods?limit=1")["items"]
         )
         self.wait(
             "the deletion of the namespaces",
-            lambda: not namespaces
-            & {n["metadata"]["name"] for n in self.api.call("GET", "/api/v1/namespaces")["items"]},
+            lambda: not namespaces & {n["metadata"]["name"] for n in call("GET", "/api/v1/namespaces")["items"]},
         )
 
     def metrics(self):
-        text = self.api.call("GET", "/metrics")
+        text = api.text("/metrics")
         busy = {
             m[1]: float(m[2])
             for m in re.finditer(r'^skiff_component_busy_seconds_total\{component="(.*)"\} (\S+)', text, re.M)
@@ -255,22 +241,22 @@ class Envelope:
     def measure(self, title, objects, step, restart=False):
         """The wall time ends with `step`. The other figures include what the server does afterwards, until it is idle."""
         if restart:
-            self.cluster.stop(self.options.timeout)
+            self.server.stop(self.options.timeout)
         began = time.monotonic()
         if restart:
-            self.start()
+            self.server.begin().wait_until_ready(self.options.timeout)
             print(f"  /readyz after {time.monotonic() - began:.1f} s")
-        pid = self.cluster.process.pid
+        pid = self.server.process.pid
         cpu, loop, (busy, turns) = (
             (0, 0, ({}, {})) if restart else (cpu_seconds(pid), loop_seconds(pid), self.metrics())
         )
-        prober = Prober(self.cluster)
+        prober = Prober(pid)
         step()
         wall = time.monotonic() - began
         prober.stop()
         self.wait_idle()
         cpu, loop, (busy_after, turns_after) = cpu_seconds(pid) - cpu, loop_seconds(pid) - loop, self.metrics()
-        peak = int(re.search(r"VmHWM:\s+(\d+)", pathlib.Path(f"/proc/{pid}/status").read_text())[1]) / 1024
+        peak = memory_of(pid, "VmHWM") / 2**20
         print(
             f"{title}: {wall:.1f} s, CPU {cpu:.1f} s ({cpu / objects * 1e6:.0f} us each), of which the event loop {loop:.1f} s; "
             f"peak RSS {peak:.0f} MiB"
@@ -297,7 +283,7 @@ class Envelope:
         self.wait_rolled_out(*self.large, generation=2)
         self.check_endpoints()
         self.measure(f"delete {options.pods} pods", options.pods, self.delete)
-        assert "unexpected exception" not in self.cluster.log_file.read_text(errors="replace"), "the server logged an exception"
+        assert "unexpected exception" not in self.server.log(), "the server logged an exception"
 
 
 def main():
@@ -311,19 +297,11 @@ def main():
     options.large = options.large or options.pods // 5
     if not REPLACED_PODS <= options.large <= options.pods:
         parser.error(f"the large Deployment needs between {REPLACED_PODS} and --pods pods")
-    harness.fetch_kubectl()
-    harness.enter_namespace()
-    envelope = Envelope(options)
-    try:
+    sandbox.enter(host_disk=True)
+    with sandbox.script():
+        envelope = Envelope(options)
         envelope.run()
-        envelope.cluster.stop(options.timeout)  # an instrumented binary writes its profile when it exits
-    except harness.Failure as failure:
-        sys.exit(f"{failure}\n{envelope.cluster.tail()}")
-    finally:
-        if envelope.cluster.process:
-            envelope.cluster.process.kill()
-            envelope.cluster.process.wait()
-        envelope.cluster.remove()
+        envelope.server.stop(options.timeout)  # an instrumented binary writes its profile when it exits
 
 
 if __name__ == "__main__":

@@ -1,15 +1,13 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Runs the same pods on a single-node cluster of skiff and then of upstream Kubernetes, and prints a Markdown table.
 SKIFF selects the skiff binary (default: build/skiff). Memory is the PSS of all processes except the workload's; CPU time
 includes them. Writes are those that reach the block device of an ext4 file system that only the node uses."""
 import argparse
-import http.client
 import json
 import os
 import pathlib
 import re
 import shutil
-import ssl
 import statistics
 import subprocess
 import sys
@@ -17,36 +15,25 @@ import tempfile
 import time
 
 sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e/lib", "soak")]
-import container_view  # noqa: E402
-import harness  # noqa: E402
-import workloads  # noqa: E402
-from container_view import NODE, PODS  # noqa: E402
-from harness import check, text_of, wait_for  # noqa: E402
-from isolated_node import answers, run_isolated, set_up_namespaces, spawn, start_upstream  # noqa: E402
+import container_view
+import sandbox
+import workloads
+from api import is_ready
+from clusters import PODS
+from common import SKIFF, text_of, wait_for
+from container_view import NODE
+from images import docker_archive
+from isolated_node import answers, run_isolated, set_up_namespaces, spawn, start_upstream
 
-SKIFF = pathlib.Path(os.environ.get("SKIFF", harness.ROOT / "build/skiff")).resolve()
 INSTALL = "micromamba create -y -p DIR -c conda-forge kubernetes-server kubernetes-node etcd"
 BROKEN = "crash-loop missing-image missing-config-map never-ready never-live unschedulable".split()
 results = {}
+api = container_view.admin()
 
 
 def report(row, value):
     results[row] = value
     print(f"{os.environ['SIDE']}: {row}: {value:.2f}", file=sys.stderr)
-
-
-def api(method, path, body=None):
-    status, text = container_view.request(method, path, body)
-    assert status < 300, f"{method} {path}: {text}"
-    return json.loads(text)
-
-
-def create(document):
-    api("POST", workloads.PATHS[document["kind"]].format("default"), document)
-
-
-def is_ready(one):
-    return any(c["type"] == "Ready" and c["status"] == "True" for c in one["status"].get("conditions", []))
 
 
 def processes():
@@ -88,7 +75,7 @@ def start(scratch):
     subprocess.run(["mount", "-o", "loop", scratch / "ext4", disk], check=True)
     set_up_namespaces(disk)
     container_view.write_images(disk)
-    harness.docker_archive("busybox.tar", workloads.IMAGE, ["sh"])
+    docker_archive("busybox.tar", workloads.IMAGE, ["sh"])
     began = time.monotonic()
     if os.environ["SIDE"] == "skiff":
         # A copy shares no memory with other processes of this machine.
@@ -107,7 +94,7 @@ def start(scratch):
         )
 
     def takes_pods():
-        node = api("GET", "/api/v1/nodes")["items"][0]
+        node = api.list("node")[0]
         account = "/api/v1/namespaces/default/serviceaccounts/default"
         return is_ready(node) and not node["spec"].get("taints") and answers(account)
 
@@ -119,16 +106,16 @@ def deploy(name, count, **probes):
     """Returns the seconds until a watch shows that the pods of a new Deployment are Ready."""
     container = workloads.container(command="httpd -f -p 8080 -h /www".split(), **probes)
     spec = {"terminationGracePeriodSeconds": 0, "containers": [container]}
-    client = http.client.HTTPSConnection("127.0.0.1", 6443, timeout=300, context=ssl._create_unverified_context())
+    client = api.connect(300)
 
     def watch():
         client.close()
         path = f"{PODS}?watch=1&resourceVersion=0&labelSelector=app={name}"
-        client.request("GET", path, headers={"Authorization": "Bearer admin"})
+        client.request("GET", path, headers=api.headers)
         return client.getresponse()
 
     events, ready, began = watch(), set(), time.monotonic()
-    create(workloads.controller("Deployment", name, spec, replicas=count))
+    api.create(workloads.controller("Deployment", name, spec, replicas=count))
     while len(ready) < count:
         if not (line := events.readline()):
             events = watch()  # kube-apiserver ends a watch that falls behind
@@ -141,10 +128,10 @@ def deploy(name, count, **probes):
 def delete_all():
     def gone():
         running = any(name == "httpd" and stat[0] != "Z" for _, name, stat in processes())
-        return not running and not api("GET", PODS + "?limit=1")["items"]
+        return not running and not api.list("pod", limit=1)
 
     began = time.monotonic()
-    api("DELETE", workloads.PATHS["Deployment"].format("default"))
+    api.expect(200, "DELETE", api.path("deployment"))
     wait_for("the end of the pods", gone, 300, 0.1)
     return time.monotonic() - began
 
@@ -173,10 +160,10 @@ def probes():
 
 def broken():
     for name in BROKEN:
-        create(*workloads.BROKEN[name](name))
+        api.create(*workloads.BROKEN[name](name))
     (cron_job,) = workloads.cron_job("cron")
     cron_job["spec"]["schedule"] = "* * * * *"
-    create(cron_job)
+    api.create(cron_job)
     # Back-offs reach their maximum after five minutes.
     observe("Six broken pods and a CronJob", 330, 600)
 
@@ -185,14 +172,11 @@ ROWS = {row.__name__: row for row in (idle, one, many, probes, broken)}
 
 
 def measure():
-    try:
+    with sandbox.script():
         start(pathlib.Path(os.environ["SCRATCH"]))
         for name, row in ROWS.items():
             if name in args.rows:
                 row()
-    except harness.Failure:
-        subprocess.run("tail -n 5 *.log", shell=True)
-        raise
     pathlib.Path(os.environ["RESULTS"]).write_text(json.dumps(results))
 
 

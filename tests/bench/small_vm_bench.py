@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """./dev bench small_vm MIB: checks that skiff serves 20 pods through a Service in a virtual machine with that much memory.
 
 The machine has Debian's kernel, BusyBox, an ext4 disk, and no swap or network. skiff runs with its default settings."""
@@ -10,10 +10,10 @@ import sys
 import tempfile
 
 sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("e2e/lib", "soak")]
-import harness  # noqa: E402
-import vm  # noqa: E402
-import workloads  # noqa: E402
-from vm_systemd import SKIFF  # noqa: E402
+import vm
+import workloads
+from common import SKIFF
+from images import docker_archive
 
 INIT = """#!/busybox sh
 for module in /modules/*; do /busybox insmod $module; done
@@ -53,7 +53,7 @@ def main(home, mib):
     for name in "root", "initramfs":
         (home / name).mkdir()
     shutil.copy(SKIFF, home / "root/skiff")
-    harness.docker_archive(home / "root/busybox.tar", workloads.IMAGE, ["sh"])
+    docker_archive(home / "root/busybox.tar", workloads.IMAGE, ["sh"])
     pod = {"containers": [workloads.container(command="httpd -f -h /etc".split())]}
     service = {"clusterIP": "10.43.0.80", "selector": {"app": "web"}, "ports": [{"port": 80}]}
     items = [

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """./dev bench stalls [--every-kind] [REGEX]: inflates every field of the API whose name matches, such as Pod.spec.tolerations,
 and prints the longest stalls. Fails if the server exits, hangs or logs an exception.
 
@@ -23,7 +23,7 @@ parser.add_argument("--every-kind", action="store_true", help="repeat shared typ
 parser.add_argument("--types", default="array,object,string,integer,number", help="the OpenAPI types to inflate")
 parser.add_argument("--verbose", action="store_true", help="print every field")
 options = parser.parse_args()
-sandbox.enter()
+sandbox.enter(host_disk=True)
 results = {}  # the lowest measurement of each case, and its status
 failures = []
 
@@ -59,13 +59,13 @@ def repeat_longest(cases):
         inflater.run([cases[name]], report)
 
 
-inflater = Inflater()
-chosen = {case.name: case for case in inflater.cases(options.every_kind) if selected(case)}
-if not chosen:
-    sys.exit(f"no field matches {options.regex}")
-inflater.run(chosen.values(), report)
-repeat_longest(chosen)
-inflater.server.stop()
+with sandbox.script():
+    inflater = Inflater()
+    chosen = {case.name: case for case in inflater.cases(options.every_kind) if selected(case)}
+    if not chosen:
+        sys.exit(f"no field matches {options.regex}")
+    inflater.run(chosen.values(), report)
+    repeat_longest(chosen)
 print(
     f"{len(results)} fields: {sum(status in (200, 201) for _, status in results.values())} accepted, {len(failures)} failures, "
     f"{sum(seconds > AIM_SECONDS for seconds, _ in results.values())} stalls over {AIM_SECONDS * 1000:.0f} ms"

@@ -1,25 +1,25 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Puts the same load on skiff and on kube-apiserver, kube-scheduler and etcd, one after the other, and prints the results
 as Markdown tables. SKIFF selects the skiff binary (default: build/skiff). Any failed request ends the run."""
 import argparse
 import contextlib
 import dataclasses
-import http.client
 import json
 import os
 import pathlib
 import resource
 import shutil
-import ssl
 import statistics
 import subprocess
 import sys
-import tempfile
 import time
 
-from cluster_bench import TOKEN, cpu_seconds, harness, rss_mb
+from cluster_bench import TOKEN, cpu_seconds, rss_mb  # extends sys.path
+import sandbox
+from api import Api
 from api_load import Load
-from harness import check
+from common import SKIFF
+from upstream import KUBECONFIG
 
 PROGRAMS = ("etcd", "kube-apiserver", "kube-scheduler")
 INSTALL = "micromamba create -y -p DIR -c conda-forge kubernetes-server etcd"
@@ -42,22 +42,13 @@ PODS = "/api/v1/namespaces/default/pods"
 # No controller creates service accounts or removes the taints of new nodes.
 COMMON_FLAGS = ["--disable-admission-plugins", "ServiceAccount,TaintNodesByCondition"]
 
-TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-TLS.check_hostname, TLS.verify_mode = False, ssl.CERT_NONE
-TLS.set_ecdh_curve("X25519")
 
-
-def get(path, port=API_PORT):
-    with contextlib.closing(http.client.HTTPSConnection("127.0.0.1", port, timeout=60, context=TLS)) as connection:
-        connection.request("GET", path, headers={"Authorization": "Bearer " + TOKEN} if port != SCHEDULER_PORT else {})
-        response = connection.getresponse()
-        return response.status, response.read()
+def client(port=API_PORT):
+    return Api(f"https://127.0.0.1:{port}", token=TOKEN if port != SCHEDULER_PORT else None)
 
 
 def revision():
-    status, body = get(PODS + "?limit=1")
-    assert status == 200, f"failed to list pods: {status} {body[:300]}"
-    return json.loads(body)["metadata"]["resourceVersion"]
+    return client().expect(200, "GET", PODS + "?limit=1")["metadata"]["resourceVersion"]
 
 
 def manifest(kind, prefix=None, **spec):
@@ -75,34 +66,30 @@ class ControlPlane:
 
     def __init__(self, count):
         self.ports = range(API_PORT, API_PORT + count)
-        self.data = pathlib.Path(tempfile.mkdtemp(prefix="skiff-bench-"))
+        self.data = sandbox.directory()
+        self.log = self.data.with_suffix(".log")
+        sandbox.logs[:] = [self.log]
         self.processes = []
         (self.data / "tokens").write_text(f"{TOKEN},admin,1,system:masters\n")
         self.flags = COMMON_FLAGS + ["--token-auth-file", self.data / "tokens"]
 
     def __enter__(self):
-        try:
-            began = time.monotonic()
-            self.start()
-            for port in self.ports:
-                self.wait_until_ready(port)
-            self.start_seconds, self.start_mb = time.monotonic() - began, self.resident_mb()
-            self.start_scheduler()
-        except BaseException:
-            self.__exit__()
-            raise
+        began = time.monotonic()
+        self.start()
+        for port in self.ports:
+            self.wait_until_ready(port)
+        self.start_seconds, self.start_mb = time.monotonic() - began, self.resident_mb()
+        self.start_scheduler()
         return self
 
     def __exit__(self, *_):
         for process in self.processes:
             self.stop(process)
             process.wait()
-        for port in self.ports:
-            harness.remove_files(harness.state_dir(self.data / str(port)), self.data / str(port))
         shutil.rmtree(self.data)
 
     def spawn(self, *command):
-        with open(self.data / "log", "ab") as log:
+        with open(self.log, "ab") as log:
             self.processes.append(subprocess.Popen(command, stdout=log, stderr=log))
 
     def stop(self, process):
@@ -114,14 +101,11 @@ class ControlPlane:
     def wait_until_ready(self, port):
         began = time.monotonic()
         while time.monotonic() - began < 60 and all(process.poll() is None for process in self.processes):
-            with contextlib.suppress(OSError):
-                if get("/readyz", port)[0] == 200:
-                    return
+            if client(port).attempt("GET", "/readyz").status == 200:
+                return
             # Accurate to 2%, without slowing down a long start.
             time.sleep(max(0.001, (time.monotonic() - began) / 50))
-        raise harness.Failure(
-            "failed to start the servers; their log ends with:\n" + harness.text_of(self.data / "log")[-2000:]
-        )
+        raise AssertionError("failed to start the servers")
 
     def resident_mb(self):
         return sum(rss_mb(process.pid) for process in self.processes)
@@ -131,8 +115,6 @@ class ControlPlane:
 
 
 class Skiff(ControlPlane):
-    binary = os.environ.get("SKIFF", harness.ROOT / "build" / "skiff")
-
     def stop(self, process):
         process.terminate()  # an instrumented binary writes its profile when it exits
 
@@ -140,9 +122,9 @@ class Skiff(ControlPlane):
         for port in self.ports:
             flags = [*self.flags, "--data-dir", self.data / str(port), "--https-port", str(port)]
             if len(self.ports) > 1:
-                flags += ["--node-name", f"server-{port}", "--token", TOKEN + "-to-join-with"]
+                flags += ["--node-name", f"server-{port}", "--token", "bench-token-to-join-with"]
                 flags += ["--cluster-init"] if port == API_PORT else ["--server", f"https://127.0.0.1:{API_PORT}"]
-            self.spawn(self.binary, "server", "--disable", "kubelet,proxy,network,controllers", *flags)
+            self.spawn(SKIFF, "server", "--disable", "kubelet,proxy,network,controllers", *flags)
             self.wait_until_ready(port)
 
 
@@ -184,23 +166,7 @@ class Upstream(ControlPlane):
 
     def start_scheduler(self):
         kubeconfig = self.data / "kubeconfig"
-        kubeconfig.write_text(
-            json.dumps(
-                {
-                    "apiVersion": "v1",
-                    "kind": "Config",
-                    "current-context": "bench",
-                    "contexts": [{"name": "bench", "context": {"cluster": "bench", "user": "bench"}}],
-                    "users": [{"name": "bench", "user": {"token": TOKEN}}],
-                    "clusters": [
-                        {
-                            "name": "bench",
-                            "cluster": {"server": "https://127.0.0.1:6443", "insecure-skip-tls-verify": True},
-                        }
-                    ],
-                }
-            )
-        )
+        kubeconfig.write_text(json.dumps(KUBECONFIG))
         # The default rate limit would allow only 50 bindings per second.
         self.spawn(
             self.programs / "kube-scheduler",
@@ -419,8 +385,8 @@ def parse_arguments():
         parser.error(f"unknown row {row}; choose from {', '.join(ROWS)}")
     if not arguments.scale > 0:
         parser.error("--scale must be positive")
-    if not shutil.which(Skiff.binary):
-        parser.error(f"failed to find skiff at {Skiff.binary}; run ./dev build or set SKIFF")
+    if not shutil.which(SKIFF):
+        parser.error(f"failed to find skiff at {SKIFF}; run ./dev build or set SKIFF")
     missing = [name for name in PROGRAMS if not (arguments.upstream and shutil.which(arguments.upstream / name))]
     if missing and not arguments.skiff_only:
         where = f" in {arguments.upstream}" if arguments.upstream else ""
@@ -433,19 +399,16 @@ def parse_arguments():
 
 def main():
     arguments = parse_arguments()
-    harness.enter_namespace()
+    sandbox.enter(host_disk=True)
     max_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))
 
     def measure(name, new_servers):
         figures = {}
-        try:
-            with contextlib.closing(Benchmark(new_servers, arguments.rows or ROWS, arguments.scale).run()) as results:
-                for label, figure in results:
-                    print(f"{name}: {label}: {figure}", file=sys.stderr)
-                    figures[label] = figure
-        except (harness.Failure, OSError) as failure:
-            sys.exit(f"{name}: {failure}")
+        with sandbox.script():
+            for label, figure in Benchmark(new_servers, arguments.rows or ROWS, arguments.scale).run():
+                print(f"{name}: {label}: {figure}", file=sys.stderr)
+                figures[label] = figure
         return figures
 
     skiff, upstream, versions = measure("skiff", Skiff), {}, []

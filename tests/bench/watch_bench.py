@@ -1,45 +1,37 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Benchmarks watches over HTTPS: the cost of idle ones, and fan-out of one write to a thousand."""
-import base64
-import http.client
-import json
-import ssl
-import re
 import time
 
-import cluster_bench
+from cluster_bench import TOKEN, creates, rss_mb  # extends sys.path
+import sandbox
+from api import Api
 from api_load import Load
-from cluster_bench import TOKEN, creates, rss_mb
-from harness import Cluster, check, wait_for
+from clusters import MAPS, NO_NODE
+from common import wait_for
+from manifests import manifest
+from nodes import Server
 
-WATCH = "/api/v1/namespaces/default/configmaps?watch=1&timeoutSeconds=3600"
-
-
-def certificate(cluster):
-    """The administrator's certificate and key out of the kubeconfig, in one file."""
-    text = cluster.kubeconfig.read_text()
-    pem = [
-        base64.b64decode(re.search(name + r": (\S+)", text).group(1))
-        for name in ("client-certificate-data", "client-key-data")
-    ]
-    path = cluster.data / "admin.pem"
-    path.write_bytes(b"".join(pem))
-    return str(path)
+WATCH = MAPS + "?watch=1&timeoutSeconds=3600"
 
 
-def config_maps(cluster):
+def certificate(server):
+    """The administrator's certificate and key, in one file."""
+    pki = server.data / "pki"
+    return server.write("admin.pem", (pki / "admin.crt").read_text() + (pki / "admin.key").read_text())
+
+
+def config_maps(server):
     """How many there are, and the revision at which they were counted."""
-    path = "/api/v1/namespaces/default/configmaps?limit=1"
-    meta = json.loads(cluster.kubectl("get", f"--raw={path}").stdout)
+    meta = server.api.get("configmap", None, limit=1)
     return len(meta["items"]) + meta["metadata"].get("remainingItemCount", 0), meta["metadata"]["resourceVersion"]
 
 
-def fan_out(cluster, watchers, seconds):
+def fan_out(server, watchers, seconds):
     """Creates as fast as 64 connections can while `watchers` look on."""
-    before, revision = config_maps(cluster)
+    before, revision = config_maps(server)
     load = Load("watch", f"{WATCH}&resourceVersion={revision}", watchers)
-    rate, p99, bad = creates(cluster, seconds=seconds, prefix=f"w{watchers}")
-    created = config_maps(cluster)[0] - before
+    rate, p99, bad = creates(server, seconds=seconds, prefix=f"w{watchers}")
+    created = config_maps(server)[0] - before
     wait_for("the last event", lambda: load.figures()[1] >= created * (watchers - load.figures()[2]), 60, 0.5)
     elapsed, events, ended = load.figures()
     load.stop()
@@ -49,33 +41,26 @@ def fan_out(cluster, watchers, seconds):
     )
 
 
-def paced_creates(cluster, prefix, rate=200, seconds=5):
+def paced_creates(prefix, rate=200, seconds=5):
     """Milliseconds, median and p99, of creates that come at their own pace over one connection."""
-    context = ssl._create_unverified_context()
-    connection = http.client.HTTPSConnection("127.0.0.1", 6443, context=context)
-    headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": "application/json"}
+    api = Api(token=TOKEN)
     began, times = time.monotonic(), []
     for n in range(rate * seconds):
         time.sleep(max(0.0, began + n / rate - time.monotonic()))
-        body = json.dumps(
-            {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": f"{prefix}-{n}"}, "data": {"a": "x" * 380}}
-        )
+        body = manifest("ConfigMap", f"{prefix}-{n}", data={"a": "x" * 380})
         start = time.monotonic()
-        connection.request("POST", "/api/v1/namespaces/default/configmaps", body, headers)
-        response = connection.getresponse()
-        response.read()
-        assert response.status == 201, f"create: {response.status}"
+        api.expect(201, "POST", MAPS, body)
         times.append((time.monotonic() - start) * 1000)
     times.sort()
     return times[len(times) // 2], times[len(times) * 99 // 100]
 
 
-def unharmed(cluster, watchers):
+def unharmed(server, watchers):
     """200 creates a second, which `watchers` make 200,000 events a second, beside the same with nobody watching."""
-    alone = paced_creates(cluster, "alone")
-    _, revision = config_maps(cluster)
+    alone = paced_creates("alone")
+    _, revision = config_maps(server)
     load = Load("watch", f"{WATCH}&resourceVersion={revision}", watchers)
-    watched = paced_creates(cluster, "watched")
+    watched = paced_creates("watched")
     ended = load.figures()[2]
     load.stop()
     print(
@@ -84,33 +69,30 @@ def unharmed(cluster, watchers):
     )
 
 
-def idle_watchers(cluster, count, what, credential):
+def idle_watchers(server, count, what, credential):
     """Each on a TLS connection of its own. What the first crowd leaves would make the second look cheap."""
-    before = rss_mb(cluster.process.pid)
+    before = rss_mb(server.process.pid)
     load = Load("watch", WATCH.replace("configmaps", "secrets"), count, credential=credential)
     time.sleep(5)
-    each = (rss_mb(cluster.process.pid) - before) * 1024 * 1024 / count
+    each = (rss_mb(server.process.pid) - before) * 1024 * 1024 / count
     load.stop()
     time.sleep(5)
-    left = rss_mb(cluster.process.pid) - before
+    left = rss_mb(server.process.pid) - before
     print(f"an idle watch, {what:20} {each:8.0f} bytes (goal 20480); {left:.1f} MB stay when {count} have left")
 
 
 def main():
-    cluster = Cluster(flags=["--disable", "kubelet,network,proxy"]).with_admin_token(TOKEN)
-    try:
-        cluster.start()
+    sandbox.enter(host_disk=True)
+    with sandbox.script():
+        server = Server(*NO_NODE).with_users().start()
         time.sleep(6)
-        for what, credential in (("a client certificate", certificate(cluster)), ("a token", TOKEN)):
-            idle_watchers(cluster, 10000, what, credential)
-        rate, p99, _ = creates(cluster, seconds=5)
+        for what, credential in (("a client certificate", certificate(server)), ("a token", TOKEN)):
+            idle_watchers(server, 10000, what, credential)
+        rate, p99, _ = creates(server, seconds=5)
         print(f"no watches: creates at {rate:.0f}/s, p99 {p99:.1f} ms")
-        unharmed(cluster, 1000)
-        fan_out(cluster, 10, 5)
-        fan_out(cluster, 1000, 10)
-    finally:
-        cluster.remove()
+        unharmed(server, 1000)
+        fan_out(server, 10, 5)
+        fan_out(server, 1000, 10)
 
 
-cluster_bench.prepare()
 main()

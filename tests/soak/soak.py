@@ -1,28 +1,26 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Runs real containers on a server and an agent, with churn and broken workloads, and then empties the cluster.
 Fails if a node exits, hangs or spins, if a deletion does not finish, or if descriptors, mounts, cgroups, links,
 shims or pod directories leak. Writes samples.tsv, plot.svg and report.txt while it runs, and the logs at the end."""
 import argparse
 import datetime
-import json
 import os
 import pathlib
 import random
 import re
 import shutil
-import signal
-import subprocess
-import sys
 import time
 
-import harness
-import multinode
+import sandbox
 import svg_plot
 import workloads
-from harness import check, wait_for
+from api import ALL
+from clusters import Cluster
+from common import ROOT, run
+from node_state import pod_groups
 from workloads import BROKEN, HEALTHY, PATHS
 
-TIMEOUT = 120  # seconds without a response or a Lease renewal after which a node is hung
+TIMEOUT = 120  # seconds without a Lease renewal after which a node is hung
 NAMESPACES = 4  # that hold short-lived workloads at any time
 SPARE_DESCRIPTORS = 8  # connections and files that are opened on first use and kept
 COLUMNS = {"rss": "RSS, MB", "anon": "anonymous RSS, MB", "fds": "descriptors", "cpu": "CPU seconds"}
@@ -45,34 +43,23 @@ parser.add_argument(
 )
 parser.add_argument("--interval", type=seconds, default="5s", help="time between changes (default 5s)")
 parser.add_argument("--seed", type=int, default=1, help="selects the changes (default 1)")
-parser.add_argument("--output", type=pathlib.Path, default=harness.ROOT / "build" / "soak", help="default build/soak")
+parser.add_argument("--output", type=pathlib.Path, default=ROOT / "build" / "soak", help="default build/soak")
 args = parser.parse_args()
 
-harness.enter_namespace()
-signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that the cluster is removed
+sandbox.enter(host_disk=True)
 args.output.mkdir(parents=True, exist_ok=True)
 chance = random.Random(args.seed)
-testbed = multinode.TestCluster(agents="b")
-NODES = {"server": testbed.servers["a"], "agent": testbed.servers["b"]}
-server, agent = NODES.values()
+server, agent = cluster = Cluster(servers="a", agents="b")
+NODES = {node.role: node for node in cluster}
+api = server.api
 samples = []
 milestones = {}  # name -> sample
 started = time.monotonic()
 
 
-def api(method, path, body=None, accept=()):
-    status, headers, text = server.request(method, path, body, timeout=TIMEOUT)
-    assert 200 <= status < 300 or status in accept, f"{method} {path}: {status} {text[:300]}"
-    return json.loads(text) if headers.get("Content-Type") == "application/json" else text
-
-
-def items(path):
-    return api("GET", path)["items"]
-
-
 def node_is_alive(role, node):
-    assert node.process.poll() is None, f"the {role} exited with {node.process.returncode}"
-    lease = api("GET", "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/" + node.name)
+    assert node.running, f"the {role} exited with {node.process.returncode}"
+    lease = api.get("lease", node.name, "kube-node-lease")
     age = time.time() - datetime.datetime.fromisoformat(lease["spec"]["renewTime"]).timestamp()
     assert age < TIMEOUT, f"the {role} has not renewed its Lease for {age:.0f} s"
     earlier = [s for s in samples if s["minute"] <= samples[-1]["minute"] - 3]
@@ -99,7 +86,7 @@ def sample(milestone=None):
         node_is_alive(role, node)
     row = {
         "minute": (time.monotonic() - started) / 60,
-        "pods": len(items("/api/v1/pods")),
+        "pods": len(api.list("pod", ALL)),
         "database": sum(file.stat().st_size for file in server.data.glob("state.db*")) / 2**20,
     }
     for role, node in NODES.items():
@@ -157,9 +144,9 @@ def leftovers(node):
 
     mounts = pathlib.Path(f"/proc/{node.process.pid}/mounts").read_text().splitlines()
     return {
-        "shims": len(harness.shims_of(node.state)),
-        "cgroups": harness.pod_groups(node.state),
-        "links": multinode.run("ip", "-n", node.space, "-o", "link").stdout.count(": skf"),
+        "shims": len(node.shims()),
+        "cgroups": pod_groups(node.state),
+        "links": node.network.sh("ip -o link").count(": skf"),
         "mounts": sum(f" {node.state}/" in line or f" {node.data}/" in line for line in mounts),
         **{d: count(node.data / d) for d in ("kubelet/pods", "runtime/containers", "storage", "logs")},
         **{d: count(f"{node.state}/{d}") for d in ("sandboxes", "netns")},
@@ -174,20 +161,19 @@ class Churn:
     def add_namespace(self):
         self.count += 1
         name = f"soak-{self.count}"
-        api("POST", "/api/v1/namespaces", {"metadata": {"name": name}})
-        wait_for("the default ServiceAccount", lambda: items(f"/api/v1/namespaces/{name}/serviceaccounts"), TIMEOUT)
+        api.create_namespace(name)
         self.namespaces[name] = []
         return name
 
     def create(self, namespace, kind):
         self.count += 1
         objects = {**HEALTHY, **BROKEN}[kind](f"{kind}-{self.count}")
-        for one in objects:
-            api("POST", PATHS[one["kind"]].format(namespace), one)
+        api.create(*objects, namespace=namespace)
         return PATHS[objects[0]["kind"]].format(namespace) + "/" + objects[0]["metadata"]["name"]
 
     def delete(self, path):
-        api("DELETE", path, {"propagationPolicy": chance.choice(["Background", "Foreground", "Orphan"])}, accept=[404])
+        policy = chance.choice(["Background", "Foreground", "Orphan"])
+        api.expect((200, 202, 404), "DELETE", path, {"propagationPolicy": policy})
 
     def add_workload(self, namespace):
         path = self.create(namespace, chance.choice(list(chance.choice([HEALTHY, BROKEN]))))
@@ -203,37 +189,20 @@ class Churn:
 
     def replace_namespace(self, namespace):
         del self.namespaces[namespace]
-        api("DELETE", "/api/v1/namespaces/" + namespace)
+        api.delete("namespace", namespace, wait=False)
         self.add_namespace()
 
     def use_pod(self, namespace):
         """The pod can be in any state, so errors are accepted."""
-        for pod in items(PATHS["Pod"].format(namespace))[:2]:
-            name = pod["metadata"]["name"]
+        for name in api.names("pod", namespace)[:2]:
             for suffix in ("/log?container=main", f":{chance.choice([8080, chance.randrange(1, 60000)])}/proxy/"):
-                server.request("GET", f"{PATHS['Pod'].format(namespace)}/{name}{suffix}")
-            subprocess.run(
-                [
-                    multinode.SKIFF,
-                    "kubectl",
-                    "--kubeconfig",
-                    server.data / "kubeconfig",
-                    "--server",
-                    f"https://{server.ip}:6443",
-                    "exec",
-                    "-n",
-                    namespace,
-                    name,
-                    "--",
-                    "true",
-                ],
-                capture_output=True,
-                timeout=TIMEOUT,
-            )
+                api.attempt("GET", api.path("pod", name, namespace) + suffix, timeout=10)
+            kubectl = *server.prefix, server.binary, "kubectl", "--kubeconfig", server.kubeconfig
+            run(*kubectl, "exec", "-n", namespace, name, "--", "true", ok=False, timeout=TIMEOUT)
 
     def delete_pod(self, namespace):
-        for pod in items(PATHS["Pod"].format(namespace))[:1]:
-            self.delete(PATHS["Pod"].format(namespace) + "/" + pod["metadata"]["name"])
+        for name in api.names("pod", namespace)[:1]:
+            self.delete(api.path("pod", name, namespace))
 
     def change(self):
         actions = {
@@ -252,15 +221,12 @@ baseline = {}
 
 def delete_everything():
     def remaining():
-        return [n["metadata"]["name"] for n in items("/api/v1/namespaces") if n["metadata"]["name"].startswith("soak-")]
+        return [name for name in api.names("namespace") if name.startswith("soak-")]
 
     for name in remaining():
-        api("DELETE", "/api/v1/namespaces/" + name, accept=[404, 409])
+        api.expect((200, 202, 404, 409), "DELETE", api.path("namespace", name))
     churn.namespaces.clear()
-    until_empty(
-        "objects are stuck in deletion",
-        lambda: remaining() + [v["metadata"]["name"] for v in items("/api/v1/persistentvolumes")],
-    )
+    until_empty("objects are stuck in deletion", lambda: remaining() + api.names("pv"))
 
 
 def until_empty(problem, find):
@@ -271,20 +237,9 @@ def until_empty(problem, find):
 
 
 def start():
-    server.start(seconds=TIMEOUT)
-    agent.begin(
-        "--server", f"https://{server.ip}:6443", "--token", testbed.command("token", "create", "--agent").stdout.strip()
-    )
-    wait_for(
-        "two nodes",
-        lambda: len(items("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases")) == 2,
-        TIMEOUT,
-        0.5,
-    )
-    archive = testbed.directory / "busybox.tar"
-    harness.docker_archive(archive, workloads.IMAGE, ["sh"])
-    for node in NODES.values():
-        testbed.command("image", "import", str(archive), at=node.name)
+    for node in cluster.start():
+        api.wait("lease", node.name, namespace="kube-node-lease")
+        node.load(name=workloads.IMAGE)
     time.sleep(min(args.duration / 5, 10))  # skiff releases its startup memory after five seconds
     sample("idle")
     baseline.update({role: leftovers(node) for role, node in NODES.items()})
@@ -298,17 +253,8 @@ def run_workloads():
     for _ in range(NAMESPACES):
         churn.add_namespace()
     repeat(args.duration, churn.change)
-    wait_for(
-        "running containers on both nodes",
-        lambda: {"a", "b"}
-        == {
-            p["spec"].get("nodeName")
-            for p in items(PATHS["Pod"].format(namespace))
-            if p["status"].get("phase") == "Running"
-        },
-        TIMEOUT,
-        1,
-    )
+    for node in cluster:
+        api.wait_list("pod", namespace=namespace, fieldSelector=f"spec.nodeName={node.name},status.phase=Running")
     sample("loaded")
 
 
@@ -328,9 +274,7 @@ def nothing_has_leaked():
                 if count > baseline[role][what]
             ]
             if usage(node)["fds"] > milestones["idle"][f"{role} fds"] + SPARE_DESCRIPTORS:
-                targets = subprocess.run(
-                    ["ls", "-l", f"/proc/{node.process.pid}/fd"], capture_output=True, text=True
-                ).stdout
+                targets = run("ls", "-l", f"/proc/{node.process.pid}/fd", ok=False).stdout
                 found.append(f"{role}: descriptors: {re.findall(r'-> (.*)', targets)}")
         return found
 
@@ -338,27 +282,16 @@ def nothing_has_leaked():
     sample()
 
 
-def recorded(step):
-    """Keeps the result and the logs, which are removed with the cluster."""
-
-    def run():
-        try:
-            step()
-            result = "PASSED" if step is nothing_has_leaked else "still running"
-        except BaseException as problem:
-            result = f"FAILED in {step.__name__}: {problem!r}"
-            raise
-        finally:
-            for role, node in NODES.items():
-                shutil.copy(testbed.directory / f"{node.name}.log", args.output / f"{role}.log")
-            if samples:
-                write_results(result)
-
-    return harness.named(step.__name__, run)
-
-
-status = harness.run_steps(
-    "soak", [recorded(s) for s in (start, run_workloads, empty_the_cluster, nothing_has_leaked)], testbed
-)
-print(f"{table() if samples else ''}The plot and the logs are in {args.output}")
-raise SystemExit(status)
+try:
+    sandbox.run_steps(start, run_workloads, empty_the_cluster, nothing_has_leaked)
+    result = "PASSED"
+except BaseException as problem:
+    result = f"FAILED: {problem!r}"
+    raise
+finally:
+    for node in cluster:
+        if node.process:
+            shutil.copy(node.log_file, args.output / f"{node.role}.log")
+    if samples:
+        write_results(result)
+    print(f"{table() if samples else ''}The plot and the logs are in {args.output}")

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """./dev upgrade-test OLD_BINARY [--etcd]: moves three servers and an agent from OLD_BINARY to build/skiff, back, and forward
 again, and then finalizes the upgrade. Clients write and watch throughout, and their history must be linearizable. Pods that
 either binary has started must keep running, and stay usable. With --etcd, the datastore is etcd instead of Raft."""
@@ -10,7 +10,7 @@ import sys
 import sandbox
 from cluster_load import History
 from clusters import Cluster, join_at, local_status, wait_for_kubelet
-from common import SKIFF, run, wait_for
+from common import SKIFF, wait_for
 from manifests import BUSYBOX, busybox_pod
 
 WITH_ETCD = sys.argv[2:] == ["--etcd"]
@@ -177,16 +177,9 @@ def finalize():
     check_pods()
 
 
-def delete_pods_and_stop():
+def delete_pods():
     api.delete("pod", *api.names("pod"), gracePeriodSeconds=1)
     wait_for("the end of the shims", lambda: not any(node.shims() for node in cluster))
-    sandbox.cleanup.close()
 
 
-try:
-    for step in start, upgrade, roll_back, upgrade, finalize, history.check, delete_pods_and_stop:
-        step()
-        print("ok  ", step.__name__, flush=True)
-except Exception:
-    print(run("tail", "-n", "30", *sandbox.logs, ok=False).stdout)
-    raise
+sandbox.run_steps(start, upgrade, roll_back, upgrade, finalize, history.check, delete_pods)

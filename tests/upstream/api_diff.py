@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Lists how skiff's resources, fields, default roles and feature gates differ from an upstream release.
 
 Starts build/skiff in a network namespace of its own. Lines start with "-" for what only upstream has, "+" for what only
@@ -7,18 +7,18 @@ See docs/internals/upstream.md.
 """
 import argparse
 import json
-import os
 import pathlib
 import re
 import subprocess
 import sys
-import tempfile
 
 import yaml
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e" / "lib"))
-import harness
-from rest import RestCluster
+import sandbox
+import tools
+from common import KUBERNETES, ROOT
+from nodes import API_ONLY, Server
 
 IGNORED = re.compile(r"\bv\d+(alpha|beta)\d+\b|helm\.cattle\.io")  # unstable versions, and CRDs that skiff installs
 FREE_FORM = re.compile(r"\.(RawExtension|FieldsV1|JSON|JSONSchemaPropsOr\w+|Patch|CustomResourceSubresourceStatus)$")
@@ -138,9 +138,9 @@ def upstream_gates(path, version):
 
 
 def own_gates(version):
-    oldest = (harness.ROOT / "include/skiff/api/version.hpp").read_text().split("kOldestRelease{")[1].split("}")[0]
+    oldest = (ROOT / "include/skiff/api/version.hpp").read_text().split("kOldestRelease{")[1].split("}")[0]
     index = int(version.split(".")[1]) - int(oldest)
-    rows = re.findall(r'\{"(\w+)", "([-+TF.]+)"', (harness.ROOT / "src/api/schema/gate_table.hpp").read_text())
+    rows = re.findall(r'\{"(\w+)", "([-+TF.]+)"', (ROOT / "src/api/schema/gate_table.hpp").read_text())
     stages = {name: text[min(index, len(text) - 1)] for name, text in rows}
     return {(name,): {"default": s in "+T", "locked": s in "TF"} for name, s in stages.items() if s != "."}
 
@@ -167,7 +167,7 @@ def read_upstream(args):
     """The OpenAPI document and the default RBAC objects, each None if no argument names a source for it."""
 
     def get(path):
-        command = [harness.tools_dir() / "kubectl", "--kubeconfig", args.kubeconfig, "get", "--raw", path]
+        command = [tools.kubectl(), "--kubeconfig", args.kubeconfig, "get", "--raw", path]
         return json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout)
 
     document = json.loads(args.openapi.read_text()) if args.openapi else get("/openapi/v2") if args.kubeconfig else None
@@ -193,26 +193,15 @@ def main():
     )
     parser.add_argument("--discovery", type=pathlib.Path, metavar="DIR", help="upstream's api/discovery")
     parser.add_argument("--gates", type=pathlib.Path, metavar="FILE", help="upstream's versioned_feature_list.yaml")
-    parser.add_argument(
-        "--version", default=harness.KUBERNETES, help="the release that skiff emulates (default %(default)s)"
-    )
+    parser.add_argument("--version", default=KUBERNETES, help="the release that skiff emulates (default %(default)s)")
     args = parser.parse_args()
     if not (args.openapi or args.kubeconfig or args.roles or args.discovery or args.gates):
         parser.error("name at least one of --openapi, --kubeconfig, --roles, --discovery and --gates")
-    harness.fetch_kubectl()
-    # The upstream server cannot be reached from the namespace, in which this script is run again.
-    with tempfile.NamedTemporaryFile("w") as saved:
-        if "SKIFF_UPSTREAM_FILE" not in os.environ:
-            json.dump(read_upstream(args), saved)
-            saved.flush()
-            os.environ["SKIFF_UPSTREAM_FILE"] = saved.name
-        harness.enter_namespace()
-        document, roles = json.loads(pathlib.Path(os.environ["SKIFF_UPSTREAM_FILE"]).read_text())
-    cluster, count = RestCluster(), 0
-    get = lambda path: cluster.expect(200, "GET", path, headers={"Accept": "application/json"})
-    cluster.flags += ["--emulated-version", args.version]
-    try:
-        cluster.start()
+    document, roles = read_upstream(args)  # the upstream server cannot be reached from the sandbox
+    sandbox.enter()
+    with sandbox.script():
+        api, count = Server(*API_ONLY, "--emulated-version", args.version).start().api, 0
+        get = lambda path: api.expect(200, "GET", path, headers={"Accept": "application/json"})
         if document:
             own = get("/openapi/v2")
             count += report("Operations", operations(document), operations(own))
@@ -222,8 +211,6 @@ def main():
             count += report("Discovery", resources(theirs), resources(discovery_of(get)))
         if roles:
             count += report("Default roles", grants(roles), grants(roles_of(get)))
-    finally:
-        cluster.remove()
     if args.gates:
         count += report("Feature gates", upstream_gates(args.gates, args.version), own_gates(args.version))
     return int(count > 0)

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Has the client-go of the newest release read and write one object of each of its resources, in JSON and protobuf."""
 import base64
 import json
@@ -8,10 +8,11 @@ import sys
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "e2e" / "lib"))
-import harness
 import languages
+import sandbox
 import seeds
-from rest import RestCluster
+from manifests import manifest
+from nodes import API_ONLY, Server
 from x509 import NEW_KEY, openssl
 
 RELEASE = "1." + (HERE / "go" / "go.mod").read_text().split("k8s.io/client-go v0.")[1].split(".")[0]
@@ -35,24 +36,14 @@ def add_seeds_of_1_37(directory):
     )
 
 
-def main():
-    harness.fetch_kubectl()
-    client = languages.go("round_trip", HERE / "go")
-    harness.enter_namespace()
-    cluster = RestCluster()
-    cluster.flags += ["--emulated-version", RELEASE]
-    try:
-        cluster.start()
-        cluster.expect(201, "POST", "/api/v1/namespaces/default/serviceaccounts", {"metadata": {"name": "default"}})
-        add_seeds_of_1_37(cluster.data)
-        paths = seeds.create_one_object_per_resource(cluster)
-        objects = [path for path in paths if path.rpartition("/")[0] not in paths]
-        cluster.kubectl("wait", "flowschema/sample", "--for=condition=Dangling=False")
-        known = [path for path in objects if not path.startswith(OUTSIDE_CLIENT_GO)]
-        return subprocess.run([*client, cluster.kubeconfig, *known]).returncode
-    finally:
-        cluster.remove()
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+client = languages.go("round_trip", HERE / "go")
+sandbox.enter()
+with sandbox.script():
+    server = Server(*API_ONLY, "--emulated-version", RELEASE).start()
+    server.api.create(manifest("ServiceAccount", "default"))
+    add_seeds_of_1_37(server.files)
+    paths = seeds.create_one_object_per_resource(server.api)
+    objects = [path for path in paths if path.rpartition("/")[0] not in paths]
+    server.api.wait_condition("flowschema", "sample", "Dangling", "False")
+    known = [path for path in objects if not path.startswith(OUTSIDE_CLIENT_GO)]
+    assert subprocess.call([*client, server.kubeconfig, *known]) == 0, "the client failed"

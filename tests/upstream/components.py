@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Runs upstream's kube-controller-manager, kubelet and kube-proxy with skiff, as docs/guides/upstream-components.md says.
 
     components.py DIR        DIR has the three programs (conda-forge: kubernetes-server, kubernetes-node)
@@ -6,27 +6,25 @@
 The cluster has a skiff server (a), a skiff agent (b), and a node with upstream's kubelet and Debian's containerd (c), each
 in a network namespace. The last also has its own files and cgroups, and cannot change the kernel's settings.
 """
-import base64
-import contextlib
-import json
-import os
+import multiprocessing
 import pathlib
 import re
 import shlex
-import signal
 import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e" / "lib"))
 import debian
-import harness
-from harness import busybox_pod, check, wait_for
-from multinode import TestCluster, run
-from node_network import sh
-from private_host import HOME, Cpuset, PrivateHost, mount_hierarchy
+import sandbox
+from clusters import BRIDGE_IP, Cluster, new_token
+from common import ROOT, run, sh, wait_for
+from images import docker_archive
+from kubeconfig_agent import kubeconfig
+from manifests import BUSYBOX, busybox_pod, deployment, manifest, service
+from private_host import HOME, PrivateHost, complete_cgroup_mounts
 
 PROGRAMS = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else sys.exit(__doc__)).resolve()
-GUIDE = (harness.ROOT / "docs/guides/upstream-components.md").read_text()
+GUIDE = (ROOT / "docs/guides/upstream-components.md").read_text()
 # What the kubelet would otherwise write.
 KERNEL_SETTINGS = {
     "vm/overcommit_memory": 1,
@@ -63,169 +61,91 @@ def documented_command(program):
     return [PROGRAMS / program, *shlex.split(documented(program).replace("\\\n", ""))[1:]]
 
 
-def run_node(files):
-    """Runs node c with the configuration in the directory `files`, until its input is closed."""
-    sh("mount --make-rprivate /")
-    cpuset = Cpuset()
-    host = PrivateHost()
-    try:
-        if cpuset.own:
-            mount_hierarchy("cpuset", "/sys/fs/cgroup/cpuset")
-        for name, value in KERNEL_SETTINGS.items():
-            sh(f"echo {value} > {HOME}/{value}; mount --bind {HOME}/{value} /proc/sys/{name}")
-        sh(
-            f"mkdir -p /etc/kubernetes /etc/cni/net.d && cp {files}/*.* /etc/kubernetes/ && mount --make-rshared /var/lib"
-        )
-        subprocess.Popen(["containerd", "--config", "/etc/kubernetes/containerd.toml"])
-        load = ["ctr", "--namespace", "k8s.io", "images", "import", "/etc/kubernetes/busybox.tar"]
-        wait_for("containerd", lambda: subprocess.run(load).returncode == 0, 60, 0.5)
-        subprocess.Popen([*documented_command("kubelet"), "--hostname-override=c", "--node-ip=10.77.0.3"])
-        # Connection tracking is sized for the whole machine.
-        subprocess.Popen([*documented_command("kube-proxy"), "--hostname-override=c", "--conntrack-max-per-core=0"])
-        pod_cidr = sys.stdin.readline().strip()
-        pathlib.Path("/etc/cni/net.d/10-pods.conflist").write_text(documented("{").replace("POD_CIDR", pod_cidr))
-        sys.stdin.read()
-    finally:
-
-        def end_processes():
-            left = host.processes()
-            for pid in left:
-                with contextlib.suppress(ProcessLookupError):
-                    os.kill(pid, signal.SIGKILL)
-            return not left
-
-        wait_for("the end of the node's processes", end_processes)
-        host.remove()
-        cpuset.remove()
+sandbox.enter()
+a, b, c = cluster = Cluster(servers="a", agents="bc")
+api = a.api
 
 
-if sys.argv[2:3] == ["--node"]:
-    sys.exit(run_node(sys.argv[3]))
-harness.fetch_kubectl()
-harness.enter_namespace()
+def pod_cidr(node):
+    return api.wait("node", node.name, lambda one: one["spec"]["podCIDR"], seconds=120)["spec"]["podCIDR"]
 
 
-class MixedCluster(TestCluster):
-    manager = node = None
-
-    def remove(self):
-        if self.node:
-            self.node.communicate(b"")
-        if self.manager:
-            self.manager.kill()
-            self.manager.wait()
-        super().remove()
+def spawn(*command):
+    with open(c.log_file, "ab") as log:
+        subprocess.Popen(command, stdout=log, stderr=log)
 
 
-testbed = MixedCluster(agents="bc")
-a, b, c = (testbed.servers[name] for name in "abc")
-ARCHIVE = testbed.directory / "node" / "busybox.tar"
-
-
-def get(*args):
-    return json.loads(a.kubectl("get", *args, "-o", "json").stdout)
-
-
-def apply(document):
-    return a.kubectl("apply", "-f", "-", stdin=json.dumps(document))
-
-
-def wait_until_ready(name):
-    ready = ["wait", "--for=condition=Ready", "--timeout=2s", name]
-    wait_for(name, lambda: a.kubectl(*ready, ok=False).returncode == 0, 120, 0.5)
-
-
-def in_pod(pod, *command):
-    return a.kubectl("exec", pod, "--", *command, ok=False).stdout
-
-
-def fetch(url):
-    return subprocess.run(["curl", "-s", "-m", "3", url], capture_output=True, text=True).stdout
-
-
-def join_token():
-    return testbed.command("token", "create", "--agent").stdout.strip()
+def start_upstream_node():
+    """Call in a child process, which becomes the machine c."""
+    api.close()  # the connection is the parent's
+    sandbox.call("setns", c.network.fd, sandbox.CLONE_NEWNET)
+    sandbox.call("unshare", sandbox.CLONE_NEWNS)
+    sh("mount --make-rprivate / && umount -l /sys && mount -t sysfs sysfs /sys")
+    PrivateHost()
+    complete_cgroup_mounts()
+    for name, value in KERNEL_SETTINGS.items():
+        sh(f"echo {value} > {HOME}/{value}; mount --bind {HOME}/{value} /proc/sys/{name}")
+    sh(f"mkdir -p /etc/kubernetes /etc/cni/net.d && cp {c.files}/* /etc/kubernetes/ && mount --make-rshared /var/lib")
+    spawn("containerd", "--config", "/etc/kubernetes/containerd.toml")
+    load = ["ctr", "--namespace", "k8s.io", "images", "import", "/etc/kubernetes/busybox.tar"]
+    wait_for("containerd", lambda: run(*load, ok=False).returncode == 0)
+    spawn(*documented_command("kubelet"), "--hostname-override=c", f"--node-ip={c.ip}")
+    # Connection tracking is sized for the whole machine.
+    spawn(*documented_command("kube-proxy"), "--hostname-override=c", "--conntrack-max-per-core=0")
+    pathlib.Path("/etc/cni/net.d/10-pods.conflist").write_text(documented("{").replace("POD_CIDR", pod_cidr(c)))
 
 
 def an_agent_joins_under_kube_controller_manager():
     a.start("--disable", "controllers")
-    command = [
-        str(word).replace("/var/lib/skiff", str(a.data)) for word in documented_command("kube-controller-manager")
-    ]
-    testbed.manager = subprocess.Popen(["ip", "netns", "exec", a.space, *command], stdout=b.log, stderr=b.log)
-    b.begin("--server", f"https://{a.ip}:6443", "--token", join_token())
-    wait_until_ready("node/b")
-    assert get("node/b")["spec"]["podCIDR"], "the agent has no pod CIDR"
+    command = documented_command("kube-controller-manager")
+    spawn(*a.prefix, *(str(word).replace("/var/lib/skiff", str(a.data)) for word in command))
+    cluster.join(b)
+    assert api.get("node", "b")["spec"]["podCIDR"]
 
 
 def its_pods_run_and_users_get_credentials():
-    labels, container = {"app": "demo"}, {"name": "a", "image": "skiff/demo", "imagePullPolicy": "Never"}
-    template = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}
-    spec = {"selector": {"matchLabels": labels}, "template": template}
-    apply({"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": "demo"}, "spec": spec})
-    wait_for("a pod on each node", lambda: get("daemonset/demo")["status"]["numberReady"] == 2, 120, 0.5)
-    a.kubectl("delete", "daemonset/demo")
-    assert "client-certificate-data" in testbed.command("user", "add", "ali", "--role", "view").stdout, "no certificate"
-    metadata = {"name": "token", "annotations": {"kubernetes.io/service-account.name": "default"}}
-    apply({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": "kubernetes.io/service-account-token"})
-    wait_for("the token", lambda: get("secret/token")["data"]["token"])
-
-
-def kubeconfig(token):
-    authority = base64.b64encode((a.data / "pki/ca.crt").read_bytes()).decode()
-    cluster = {"server": f"https://{a.ip}:6443", "certificate-authority-data": authority}
-    return json.dumps(
-        {
-            "apiVersion": "v1",
-            "kind": "Config",
-            "current-context": "a",
-            "contexts": [{"name": "a", "context": {"cluster": "a", "user": "a"}}],
-            "clusters": [{"name": "a", "cluster": cluster}],
-            "users": [{"name": "a", "user": {"token": token}}],
-        }
-    )
+    spec = deployment("demo", container={"imagePullPolicy": "Never"})["spec"]
+    del spec["replicas"]
+    api.create(manifest("DaemonSet", "demo", "apps/v1", spec=spec))
+    api.wait("daemonset", "demo", lambda one: one["status"]["numberReady"] == 2)
+    api.delete("daemonset", "demo")
+    assert "client-certificate-data" in a.skiff("user", "add", "ali", "--role", "view").stdout, "no certificate"
+    metadata = {"annotations": {"kubernetes.io/service-account.name": "default"}}
+    api.create(manifest("Secret", "token", metadata=metadata, type="kubernetes.io/service-account-token"))
+    api.wait("secret", "token", lambda secret: secret["data"]["token"])
 
 
 def a_kubelet_joins():
-    files = ARCHIVE.parent
-    files.mkdir()
-    harness.docker_archive(ARCHIVE, "local/busybox:1", ["sleep", "100000"])
-    proxy = testbed.command(
-        "user", "add", "kube-proxy", "--role", "system:node-proxier", "--server", f"https://{a.ip}:6443"
-    ).stdout
-    for name, text in {
-        "ca.crt": (a.data / "pki/ca.crt").read_text(),
-        "bootstrap.kubeconfig": kubeconfig(join_token().rpartition("::")[2]),
-        "kube-proxy.kubeconfig": proxy,
-        "kubelet.yaml": documented("apiVersion: kubelet") + TEST_KUBELET,
-        "containerd.toml": CONTAINERD,
-    }.items():
-        (files / name).write_text(text)
-    run("ip", "-n", c.space, "route", "add", "default", "via", "10.77.0.254")
-    run("ip", "netns", "exec", c.space, "sysctl", "-w", "net.ipv4.ip_forward=1")
+    docker_archive(c.files / "busybox.tar", BUSYBOX, ["sleep", "100000"])
+    proxy = a.skiff("user", "add", "kube-proxy", "--role", "system:node-proxier", "--server", api.url).stdout
+    c.write("kube-proxy.kubeconfig", proxy)
+    authority = c.write("ca.crt", (a.data / "pki/ca.crt").read_text())
+    c.write("bootstrap.kubeconfig", kubeconfig(a.ip, authority, token=new_token(a, "--agent").rpartition("::")[2]))
+    c.write("kubelet.yaml", documented("apiVersion: kubelet") + TEST_KUBELET)
+    c.write("containerd.toml", CONTAINERD)
+    c.network.sh(f"ip route add default via {BRIDGE_IP} && sysctl -w net.ipv4.ip_forward=1")
     for node in a, b:
-        run("ip", "-n", c.space, "route", "add", get("node", node.name)["spec"]["podCIDR"], "via", node.ip)
-    command = ["ip", "netns", "exec", c.space, sys.executable, __file__, PROGRAMS, "--node", files]
-    testbed.node = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=c.log, stderr=c.log)
-    pod_cidr = ["get", "node/c", "-o", "jsonpath={.spec.podCIDR}"]
-    testbed.node.stdin.write(wait_for("node c", lambda: a.kubectl(*pod_cidr, ok=False).stdout, 120, 1).encode() + b"\n")
-    testbed.node.stdin.flush()
-    wait_until_ready("node/c")
+        c.network.sh(f"ip route add {pod_cidr(node)} via {node.ip}")
+    child = multiprocessing.get_context("fork").Process(target=start_upstream_node)
+    child.start()
+    child.join()
+    assert child.exitcode == 0, "failed to start node c"
+    api.wait_condition("node", "c")
 
 
 def logs_and_exec():
-    testbed.command("image", "import", str(ARCHIVE))
-    for node in "ac":
-        pod = busybox_pod("on-" + node, "echo started; httpd -f -p 8080 -h /www", nodeName=node)
-        pod["metadata"]["labels"] = {"node": node}
-        apply(pod)
-        a.kubectl(
-            "expose", "pod", "on-" + node, "--port=8080", "--type=" + ("LoadBalancer" if node == "c" else "ClusterIP")
-        )
-    wait_until_ready("pod/on-a")
-    wait_until_ready("pod/on-c")
+    a.load(name=BUSYBOX)
+    for node, kind in ("a", "ClusterIP"), ("c", "LoadBalancer"):
+        name, script = "on-" + node, "echo started; httpd -f -p 8080 -h /www"
+        api.create(busybox_pod(name, script, metadata={"labels": {"app": name}}, nodeName=node))
+        api.create(service(name, name, [{"port": 8080}], type=kind))
+        api.wait_ready(name)
     wait_for("the log", lambda: a.kubectl("logs", "on-c", ok=False).stdout == "started\n")
     assert in_pod("on-c", "hostname") == "on-c\n", "exec"
+
+
+def in_pod(pod, *command):
+    return a.kubectl("exec", pod, "--", *command, ok=False).stdout
 
 
 def services_and_dns_in_both_directions():
@@ -240,26 +160,23 @@ def metrics():
 
 
 def every_published_address_answers():
-    addresses = lambda name: {entry["ip"] for entry in get(name)["status"]["loadBalancer"]["ingress"]}
-    wait_for("the load balancer", lambda: addresses("service/on-c") == {a.ip, b.ip, c.ip})
+    addresses = lambda *name: {entry["ip"] for entry in api.get(*name)["status"]["loadBalancer"]["ingress"]}
+    wait_for("the load balancer", lambda: addresses("service", "on-c") == {a.ip, b.ip, c.ip})
     a.kubectl("create", "ingress", "web", "--rule=/*=on-c:8080")
-    assert wait_for("the Ingress", lambda: addresses("ingress/web")) == {a.ip, b.ip}, "the Ingress has node c's address"
+    assert wait_for("the Ingress", lambda: addresses("ingress", "web")) == {
+        a.ip,
+        b.ip,
+    }, "the Ingress has node c's address"
     for url in [f"http://{node.ip}:8080/" for node in (a, b, c)] + [f"http://{node.ip}/" for node in (a, b)]:
-        wait_for(url, lambda: "hello" in fetch(url))
+        wait_for(url, lambda: "hello" in run("curl", "-s", "-m", "3", url, ok=False).stdout)
 
 
-sys.exit(
-    harness.run_steps(
-        "upstream components",
-        [
-            an_agent_joins_under_kube_controller_manager,
-            its_pods_run_and_users_get_credentials,
-            a_kubelet_joins,
-            logs_and_exec,
-            services_and_dns_in_both_directions,
-            metrics,
-            every_published_address_answers,
-        ],
-        testbed,
-    )
+sandbox.run_steps(
+    an_agent_joins_under_kube_controller_manager,
+    its_pods_run_and_users_get_credentials,
+    a_kubelet_joins,
+    logs_and_exec,
+    services_and_dns_in_both_directions,
+    metrics,
+    every_published_address_answers,
 )

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Records what the containers of random pods see under a real kubelet, containerd and runc.
 
     container_diff.py RECORDING FIRST-SEED COUNT
@@ -18,11 +18,12 @@ import sys
 
 PATH = os.environ["PATH"]
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e/lib"))
-import container_view  # noqa: E402
-import vm  # noqa: E402
-from api import Api  # noqa: E402
-from isolated_node import cgroup_mounts, run_isolated, set_up_namespaces, start_upstream  # noqa: E402
-from manifests import manifest  # noqa: E402
+import container_view
+import sandbox
+import vm
+from api import Api
+from isolated_node import cgroup_mounts, run_isolated, set_up_namespaces, start_upstream
+from manifests import manifest
 
 os.environ["PATH"] = PATH  # not the older programs that the tests unpack
 
@@ -32,7 +33,9 @@ def start_node(scratch):
     start_upstream(scratch, container_view.write_images(scratch), ["--unsafe-no-fsync"], **container_view.KUBELET)
     api = container_view.admin()
     # In place of the controller manager.
-    api.create(manifest("ServiceAccount", "default"), manifest("ConfigMap", "kube-root-ca.crt", data={"ca.crt": "unused"}))
+    api.create(
+        manifest("ServiceAccount", "default"), manifest("ConfigMap", "kube-root-ca.crt", data={"ca.crt": "unused"})
+    )
     api.wait_condition("node", container_view.NODE, seconds=120)
 
 
@@ -58,9 +61,6 @@ def record(file, first, count):
         for output, pod in zip(container_view.observe(pods, scratch, kubelet_log), pods):
             views.append(container_view.parse_view(output, pod))
             print(pod["metadata"]["name"], views[-1].get("failure", "recorded"), flush=True)
-    except AssertionError:
-        subprocess.run("tail -n 5 *.log", shell=True)
-        raise
     finally:
         container_view.save_recording(file, versions, pods, views)
 
@@ -74,4 +74,5 @@ if __name__ == "__main__":
         sys.exit("failed to isolate the kubelet's cgroups: this host has only cgroup v2; use --vm")
     if os.getpid() != 1:
         sys.exit(run_isolated())
-    record(pathlib.Path(sys.argv[1]).resolve(), int(sys.argv[2]), int(sys.argv[3]))
+    with sandbox.script():
+        record(pathlib.Path(sys.argv[1]).resolve(), int(sys.argv[2]), int(sys.argv[3]))

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Runs a pod in gVisor through containerd, as a RuntimeClass. Run it as root: tests/upstream/gvisor.py
 
 runsc is Debian's. That package lacks containerd-shim-runsc-v1, so the first run builds it, which takes two minutes."""
@@ -84,5 +84,6 @@ if not SHIM.exists():
     package = "gvisor.dev/gvisor/shim@v0.0.0-20240916094835-a174eb65023f"
     run("go", "install", package, env={**os.environ, "GOBIN": SHIM.parent}, timeout=None)
 sandbox.enter()
-check(start_containerd(), Server(*CRI, name="node").start())
+with sandbox.script():
+    check(start_containerd(), Server(*CRI, name="node").start())
 print("passed")

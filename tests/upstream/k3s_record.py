@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Records the datastores that e2e.migrate imports, in tests/e2e/lib/k3s_recordings.
 
 usage: k3s_record.py DIR [kine|etcd|beta]    DIR holds kube-apiserver, kube-controller-manager, etcd, etcdctl and kine
@@ -13,12 +13,15 @@ import sys
 import tarfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e/lib"))
-import harness  # noqa: E402
-import k3s_data  # noqa: E402
-from harness import Cluster, wait_for  # noqa: E402
-from k3s_data import AGENT, AGENT_VOLUME, LOST_VOLUME, SERVER, SERVER_VOLUME  # noqa: E402
-from postgres_image import DATABASE  # noqa: E402
-from x509 import NEW_KEY, openssl  # noqa: E402
+import k3s_data
+import sandbox
+import tools
+from api import ALL, Api
+from common import run, wait_for
+from k3s_data import AGENT, AGENT_VOLUME, LOST_VOLUME, SERVER, SERVER_VOLUME
+from postgres_image import DATABASE
+from upstream import KUBECONFIG
+from x509 import NEW_KEY, openssl
 
 ISSUER = "https://kubernetes.default.svc.cluster.local"
 SERVER_ARGS = (
@@ -197,10 +200,20 @@ def k3s_objects():
     yield from volume("pvc-elsewhere", "media", SERVER, "/mnt/disk/pvc-elsewhere_default_media")
 
 
-class Upstream(Cluster):
+class Upstream:
+    """Objects are written with kubectl, so that they have its annotations and field managers, as in a real cluster."""
+
     def __init__(self, programs):
-        super().__init__()
-        self.programs, self.processes = programs, []
+        self.programs, self.processes, self.data, self.api = programs, [], sandbox.directory(), Api(token="admin")
+        self.kubeconfig, self.log = self.data / "kubeconfig", open(self.data / "log", "ab")
+        self.kubeconfig.write_text(json.dumps(KUBECONFIG))
+        sandbox.logs.append(self.log.name)
+
+    def kubectl(self, *args, **options):
+        return run(tools.kubectl(), "--kubeconfig", self.kubeconfig, *args, **options)
+
+    def apply(self, *objects):
+        self.kubectl("apply", "-f", "-", input="\n".join(map(json.dumps, objects)))
 
     def spawn(self, program, *flags):
         self.processes.append(subprocess.Popen([self.programs / program, *flags], stdout=self.log, stderr=self.log))
@@ -225,11 +238,7 @@ class Upstream(Cluster):
             f"--cert-dir={data}",
             *flags,
         )
-        self.kubectl("config", "set-cluster", "c", "--server=https://127.0.0.1:6443", "--insecure-skip-tls-verify")
-        self.kubectl("config", "set-credentials", "c", "--token=admin")
-        self.kubectl("config", "set-context", "c", "--cluster=c", "--user=c")
-        self.kubectl("config", "use-context", "c")
-        wait_for("kube-apiserver", lambda: self.kubectl("get", "--raw=/readyz", ok=False).stdout == "ok", 300, 1)
+        wait_for("kube-apiserver", lambda: self.api.attempt("GET", "/readyz").status == 200, 300, 1)
         self.spawn(
             "kube-controller-manager",
             f"--kubeconfig={self.kubeconfig}",
@@ -242,8 +251,7 @@ class Upstream(Cluster):
         chart = self.data / name
         k3s_data.write(chart / "Chart.yaml", f"apiVersion: v2\nname: {name}\nversion: 1.0.0\n")
         k3s_data.write(chart / "templates/all.yaml", "\n---\n".join(map(json.dumps, objects)))
-        helm = [harness.tools_dir() / "helm", "--kubeconfig", self.kubeconfig, "-n", namespace]
-        subprocess.run([*helm, "install", name, chart], check=True, capture_output=True)
+        run(tools.helm(), "--kubeconfig", self.kubeconfig, "-n", namespace, "install", name, chart)
 
     def stop(self):
         for process in reversed(self.processes):
@@ -252,7 +260,7 @@ class Upstream(Cluster):
 
 
 def populate(cluster, with_middleware):
-    cluster.kubectl("apply", "-f", "-", stdin=OBJECTS)
+    cluster.kubectl("apply", "-f", "-", input=OBJECTS)
     cluster.apply(
         open_crd("helmcharts", "HelmChart", "helm.cattle.io"), open_crd("middlewares", "Middleware", "traefik.io")
     )
@@ -271,13 +279,13 @@ def populate(cluster, with_middleware):
     web = workload("Deployment", "web", "default", (), "local/busybox:1", ["httpd", "-f", "-h", "/www"])
     cluster.helm_install("web", "default", web, service("web", "default", balancer, type="LoadBalancer"))
     cluster.helm_install("traefik", "kube-system", workload("Deployment", "traefik", "kube-system"))
-    cluster.kubectl("create", "--validate=false", "-f", "-", stdin="\n".join(map(json.dumps, k3s_objects())))
+    cluster.kubectl("create", "--validate=false", "-f", "-", input="\n".join(map(json.dumps, k3s_objects())))
     cluster.kubectl("taint", "nodes", "--all", "node.kubernetes.io/not-ready-")
-    cluster.kubectl("apply", "-f", "-", stdin=DATABASE)
-    wait_for("the pods", lambda: len(cluster.json("get", "pods", "-A")["items"]) >= 6, 60, 2)
-    wait_for("the token", lambda: cluster.json("get", "secret", "robot-token")["data"]["token"], 120, 1)
+    cluster.kubectl("apply", "-f", "-", input=DATABASE)
+    cluster.api.wait_list("pod", lambda pods: len(pods) >= 6, ALL)
+    cluster.api.wait("secret", "robot-token", lambda secret: secret["data"]["token"])
     cluster.kubectl("wait", "--for=jsonpath={.status.phase}=Bound", "pvc", "--all", "--timeout=120s")
-    wait_for("the view role", lambda: cluster.json("get", "clusterrole", "view")["rules"], 120, 1)
+    cluster.api.wait("clusterrole", "view", lambda role: role["rules"])
 
 
 def populate_beta(cluster):
@@ -291,7 +299,7 @@ def populate_beta(cluster):
         make("certificates.k8s.io/v1beta1", "ClusterTrustBundle", "own", spec=bundle),
         make("storage.k8s.io/v1beta1", "VolumeAttributesClass", "fast", driverName="disk", parameters={"iops": "9"}),
     ]
-    cluster.kubectl("create", "-f", "-", stdin="\n".join(map(json.dumps, objects)))
+    cluster.kubectl("create", "-f", "-", input="\n".join(map(json.dumps, objects)))
 
 
 def add_webhook_crd(cluster):
@@ -306,7 +314,7 @@ def answers(cluster, with_tokens):
     """Every object, by the path of its list."""
 
     def get(path):
-        return json.loads(cluster.kubectl("get", "--raw", path).stdout)
+        return cluster.api.expect(200, "GET", path)
 
     groups = [group for group in get("/apis")["groups"] if group["name"] not in ("metrics.k8s.io", "events.k8s.io")]
     objects = {}
@@ -326,7 +334,7 @@ def record(programs, name):
     cluster = Upstream(programs)
     out = cluster.data / "out"
     out.mkdir()
-    try:
+    with sandbox.script():
         if name == "kine":
             cluster.spawn("kine", f"--endpoint=sqlite://{out}/state.db?_journal=WAL", "--listen-address=127.0.0.1:2379")
         else:
@@ -342,23 +350,15 @@ def record(programs, name):
         controllers.wait()
         (out / "answers.json").write_text(json.dumps(answers(cluster, with_tokens=name != "beta")))
         if name != "kine":
-            subprocess.run(
-                [programs / "etcdctl", "snapshot", "save", out / "snapshot"], check=True, capture_output=True
-            )
+            run(programs / "etcdctl", "snapshot", "save", out / "snapshot")
         cluster.stop()  # like k3s-killall.sh, which leaves the write-ahead log
         k3s_data.RECORDINGS.mkdir(exist_ok=True)
         with tarfile.open(k3s_data.RECORDINGS / f"{name}.tar.xz", "w:xz") as tar:
             for file in sorted(out.iterdir()):
                 tar.add(file, file.name)
-    except Exception:
-        print(cluster.tail(20), cluster.kubectl("get", "all", "-A", ok=False).stdout)
-        raise
-    finally:
-        cluster.remove()
 
 
 if __name__ == "__main__":
-    harness.fetch_kubectl()
-    harness.enter_namespace()
+    sandbox.enter()
     for datastore in sys.argv[2:] or ("kine", "etcd"):
         record(pathlib.Path(sys.argv[1]).resolve(), datastore)

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Joins `skiff agent --kubeconfig` to upstream's control plane, as docs/guides/join-another-cluster.md says.
 
     kubeadm_node.py DIR      DIR has the programs of conda-forge's kubernetes-server, kubernetes-node, etcd and coredns
@@ -18,8 +18,10 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "e2e" / "lib"))
 import debian
-import harness
-from harness import busybox_pod, check, wait_for
+import sandbox
+import tools
+from clusters import BRIDGE_IP, Cluster
+from common import ROOT, run, text_of, wait_for
 from kubeconfig_agent import (
     AUDIT_POLICY,
     audited_requests,
@@ -29,58 +31,36 @@ from kubeconfig_agent import (
     saved_credential,
     serving_certificate_verifies,
 )
-from multinode import TestCluster, run
+from manifests import busybox_pod, manifest
 
 PROGRAMS = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else sys.exit(__doc__)).resolve()
-GUIDE = (harness.ROOT / "docs/guides/join-another-cluster.md").read_text()
+GUIDE = (ROOT / "docs/guides/join-another-cluster.md").read_text()
 ETC = pathlib.Path("/etc/kubernetes")
 CA = ETC / "pki/ca.crt"
 DRIVER = "disk.test"
 # kubeadm's needs a newer CoreDNS than conda-forge has.
 COREFILE = ".:53 {\n errors\n health\n ready\n kubernetes cluster.local in-addr.arpa\n}"
+# The API server's caches learn of a pod shortly after the node does, and the node cancels requests for a deleted pod.
+HARMLESS = "no relationship found", "bound to a pod scheduled on a different node", "context canceled"
 
-harness.fetch_kubectl()
-harness.enter_namespace()
+sandbox.enter()
 debian.mount_over_host()  # for kubeadm's files
-os.environ.update(PATH=f"{PROGRAMS}:{harness.tools_dir()}:{os.environ['PATH']}", KUBECONFIG=f"{ETC}/super-admin.conf")
-
-
-class KubeadmCluster(TestCluster):
-    processes = []
-
-    def remove(self):
-        super().remove()
-        for process in self.processes:
-            process.kill()
-            process.wait()
-
-
-testbed = KubeadmCluster(agents="bc")
-a, b, c = (testbed.servers[name] for name in "abc")
-HOME = testbed.directory
+os.environ.update(
+    PATH=f"{PROGRAMS}:{tools.kubectl().parent}:{os.environ['PATH']}", KUBECONFIG=f"{ETC}/super-admin.conf"
+)
+a, b, c = cluster = Cluster(servers="a", agents="bc")
+api, HOME = a.api, sandbox.directory()
+b.expected_refusal = c.expected_refusal = "|".join(HARMLESS)
 first_keys = {}
 
 
 def start(*command):
-    testbed.processes.append(subprocess.Popen(command, stdout=a.log, stderr=a.log))
+    with open(a.log_file, "ab") as log:
+        subprocess.Popen(command, stdout=log, stderr=log)
 
 
 def kubeadm(*args):
-    done = subprocess.run(["kubeadm", *args, "--config", HOME / "kubeadm.yaml"], capture_output=True, text=True)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
-
-
-def get(*args):
-    return json.loads(a.kubectl("get", *args, "-o", "json").stdout)
-
-
-def apply(*documents):
-    a.kubectl("apply", "-f", "-", stdin="\n---\n".join(map(json.dumps, documents)))
-
-
-def api_object(kind, name, version="v1", **fields):
-    return {"apiVersion": version, "kind": kind, "metadata": {"name": name}, **fields}
+    return run("kubeadm", *args, "--config", HOME / "kubeadm.yaml").stdout
 
 
 def wait_until(condition, *args):
@@ -89,7 +69,7 @@ def wait_until(condition, *args):
 
 
 def in_pod(pod, *command, stdin=None):
-    return a.kubectl("exec", *(["-i"] if stdin else []), pod, "--", *command, ok=False, stdin=stdin).stdout
+    return a.kubectl("exec", *(["-i"] if stdin else []), pod, "--", *command, ok=False, input=stdin).stdout
 
 
 def import_image(name, entrypoint, files):
@@ -98,12 +78,10 @@ def import_image(name, entrypoint, files):
     with tarfile.open(fileobj=layer, mode="w", dereference=True) as tar:
         for path, source in files.items():
             tar.add(source, path)
-            for library in re.findall(r"/\S+", subprocess.run(["ldd", source], capture_output=True, text=True).stdout):
+            for library in re.findall(r"/\S+", run("ldd", source, ok=False).stdout):
                 tar.add(library)
-    layers = [harness.busybox_rootfs(), layer.getvalue()]
-    harness.docker_archive(HOME / "image.tar", name, [], entrypoint, layers)
-    for agent in "bc":
-        testbed.command("image", "import", str(HOME / "image.tar"), at=agent)
+    for agent in b, c:
+        agent.load(layer.getvalue(), name=name, command=[], entrypoint=entrypoint)
 
 
 def kubeadm_configuration():
@@ -143,14 +121,13 @@ def the_control_plane_starts():
     (HOME / "kubeadm.yaml").write_text("\n---\n".join(map(json.dumps, kubeadm_configuration())))
     for phase in "certs", "kubeconfig", "control-plane":
         kubeadm("init", "phase", phase, "all")
-    a.data.mkdir()
-    (a.data / "kubeconfig").symlink_to(os.environ["KUBECONFIG"])
-    inside = "ip", "netns", "exec", a.space
-    start(*inside, "etcd", "--data-dir", HOME / "etcd")
+    a.kubeconfig.symlink_to(os.environ["KUBECONFIG"])
+    a.read_kubeconfig()
+    start(*a.prefix, "etcd", "--data-dir", HOME / "etcd")
     for program in "kube-apiserver", "kube-controller-manager", "kube-scheduler":
-        manifest = (ETC / f"manifests/{program}.yaml").read_text()
-        start(*inside, program, *re.findall(r"^    - (--.*)", manifest, re.M))
-        wait_for("the API", lambda: a.kubectl("get", "--raw", "/readyz", ok=False).returncode == 0, 180, 2)
+        pod = (ETC / f"manifests/{program}.yaml").read_text()
+        start(*a.prefix, program, *re.findall(r"^    - (--.*)", pod, re.M))
+        wait_for("the API", lambda: api.attempt("GET", "/readyz").status == 200, 180)
     for phase in ["upload-config", "kubeadm"], ["bootstrap-token"]:
         kubeadm("init", "phase", *phase)
     kubeadm("init", "phase", "addon", "coredns")
@@ -173,23 +150,23 @@ def kube_proxy_runs_before_there_is_a_pod_network():
     addon = list(filter(None, kubeadm("init", "phase", "addon", "kube-proxy", "--print-manifest").split("---\n")))
     image = re.search(r"image: (\S+)", "".join(addon))[1]
     import_image(image, None, {"usr/local/bin/kube-proxy": PROGRAMS / "kube-proxy", "bin/nft": "/usr/sbin/nft"})
-    a.kubectl("apply", "-f", "-", stdin="---\n".join(addon).replace("path: /run/", f"path: {HOME}/"))
+    a.kubectl("apply", "-f", "-", input="---\n".join(addon).replace("path: /run/", f"path: {HOME}/"))
     wait_until("jsonpath={.status.numberReady}=2", "-n", "kube-system", "daemonset/kube-proxy")
 
 
 def a_cni_plugin_makes_the_nodes_ready():
     for agent in b, c:
-        pod_cidr = get("node", agent.name)["spec"]["podCIDR"]
+        pod_cidr = api.get("node", agent.name)["spec"]["podCIDR"]
         install_cni(agent, pod_cidr)
-        run("ip", "-n", agent.space, "route", "add", "default", "via", "10.77.0.254")
-        for other in testbed.others(agent):
-            run("ip", "-n", other.space, "route", "add", pod_cidr, "via", agent.ip)
+        agent.network.sh(f"ip route add default via {BRIDGE_IP}")
+        for other in set(cluster) - {agent}:
+            other.network.sh(f"ip route add {pod_cidr} via {agent.ip}")
     wait_until("condition=Ready", "node/b", "node/c")
 
 
 def coredns_runs():
     coredns = "-n", "kube-system", "deployment/coredns"
-    image = get(*coredns)["spec"]["template"]["spec"]["containers"][0]["image"]
+    image = api.get("deployment", "coredns", "kube-system")["spec"]["template"]["spec"]["containers"][0]["image"]
     import_image(image, ["/coredns"], {"coredns": PROGRAMS / "coredns"})
     a.kubectl("scale", *coredns, "--replicas=1")
     wait_until("jsonpath={.status.readyReplicas}=1", *coredns)
@@ -197,7 +174,7 @@ def coredns_runs():
 
 def scheduled_pods_reach_each_others_services():
     import_image("local/busybox:1", None, {})
-    apply(api_object("Secret", "word", stringData={"word": "first"}))
+    api.apply(manifest("Secret", "word", stringData={"word": "first"}))
     for node in "bc":
         pod = busybox_pod(
             "on-" + node,
@@ -207,7 +184,7 @@ def scheduled_pods_reach_each_others_services():
             volumes=[{"name": "word", "secret": {"secretName": "word"}}],
         )
         pod["metadata"]["labels"] = {"node": node}
-        apply(pod)
+        api.apply(pod)
         a.kubectl("expose", "pod", "on-" + node, "--port=8080")
     wait_until("condition=Ready", "pod/on-b", "pod/on-c")
     for pod, other in ("on-b", "on-c"), ("on-c", "on-b"):
@@ -221,7 +198,7 @@ def logs_exec_and_port_forward():
     assert a.kubectl("exec", "on-b", "--", "sh", "-c", "exit 7", ok=False).returncode == 7, "the exit code"
     start("kubectl", "port-forward", "pod/on-b", "8080")
     fetch = ["curl", "-s", "-m", "3", "http://127.0.0.1:8080/"]
-    wait_for("the port", lambda: "hello" in subprocess.run(fetch, capture_output=True, text=True).stdout, 60, 1)
+    wait_for("the port", lambda: "hello" in run(*fetch, ok=False).stdout, 60, 1)
 
 
 def metrics():
@@ -236,13 +213,13 @@ def metrics():
 
 
 def pods_change_and_end():
-    apply(api_object("Secret", "word", stringData={"word": "second"}))
+    api.apply(manifest("Secret", "word", stringData={"word": "second"}))
     wait_for("the new Secret", lambda: in_pod("on-b", "cat", "/secret/word") == "second", 60, 1)
     a.kubectl("debug", "on-b", "--image=local/busybox:1", "--profile=general", "--", "true")
     wait_until("jsonpath={.status.ephemeralContainerStatuses[0].state.terminated.exitCode}=0", "pod/on-b")
     a.kubectl("create", "job", "once", "--image=local/busybox:1", "--", "true")
-    apply(busybox_pod("failing", "exit 3", restartPolicy="OnFailure"))
-    apply(busybox_pod("sized", container={"resources": {"limits": {"memory": "32Mi"}}}, nodeName="b"))
+    api.apply(busybox_pod("failing", "exit 3", restartPolicy="OnFailure"))
+    api.apply(busybox_pod("sized", container={"resources": {"limits": {"memory": "32Mi"}}}, nodeName="b"))
     (b.data / "static-pods").mkdir(exist_ok=True)
     (b.data / "static-pods/pod.json").write_text(json.dumps(busybox_pod("static", automountServiceAccountToken=False)))
     wait_until("condition=Complete", "job/once")
@@ -256,37 +233,37 @@ def pods_change_and_end():
 
 def a_csi_volume_is_attached_and_expanded():
     # `ip netns exec` gave the agent a mount namespace of its own.
-    driver = "/usr/bin/python3", harness.ROOT / "tests/support/plugins.py", "csi", b.data / "kubelet", DRIVER
+    driver = "/usr/bin/python3", ROOT / "tests/support/plugins.py", "csi", b.data / "kubelet", DRIVER
     start("nsenter", "--mount", "--target", str(b.process.pid), *driver, HOME / "disks")
     wait_until("jsonpath={.spec.drivers[0].name}=" + DRIVER, "csinode/b")
     common, size = {"accessModes": ["ReadWriteOnce"], "storageClassName": "growing"}, {"storage": "1Gi"}
     volume = {**common, "capacity": size, "csi": {"driver": DRIVER, "volumeHandle": "one"}}
-    apply(
-        api_object("StorageClass", "growing", "storage.k8s.io/v1", provisioner=DRIVER, allowVolumeExpansion=True),
-        api_object("PersistentVolume", "data", spec=volume),
-        api_object("PersistentVolumeClaim", "data", spec={**common, "resources": {"requests": size}}),
+    api.apply(
+        manifest("StorageClass", "growing", "storage.k8s.io/v1", provisioner=DRIVER, allowVolumeExpansion=True),
+        manifest("PersistentVolume", "data", spec=volume),
+        manifest("PersistentVolumeClaim", "data", spec={**common, "resources": {"requests": size}}),
     )
     wait_until("jsonpath={.status.phase}=Bound", "pvc/data")
     mount = {"volumeMounts": [{"name": "d", "mountPath": "/d"}]}
     volumes = [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}]
-    apply(busybox_pod("writer", "echo kept > /d/file; sleep 1000", mount, nodeName="b", volumes=volumes))
+    api.apply(busybox_pod("writer", "echo kept > /d/file; sleep 1000", mount, nodeName="b", volumes=volumes))
     # The test does the work of the driver's attacher and resizer.
-    name = wait_for("an attachment", lambda: get("volumeattachments")["items"][0]["metadata"]["name"], 60, 1)
+    name = wait_for("an attachment", lambda: api.names("volumeattachment")[0], 60, 1)
     a.kubectl("patch", "volumeattachment", name, "--subresource=status", "-p", '{"status": {"attached": true}}')
-    wait_for("the file", lambda: harness.text_of(HOME / "disks/one/file") == "kept\n", 90)
+    wait_for("the file", lambda: text_of(HOME / "disks/one/file") == "kept\n", 90)
     a.kubectl("patch", "pvc/data", "-p", '{"spec": {"resources": {"requests": {"storage": "2Gi"}}}}')
     a.kubectl("patch", "pv/data", "-p", '{"spec": {"capacity": {"storage": "2Gi"}}}')
     wait_until("jsonpath={.status.capacity.storage}=2Gi", "pvc/data")
     a.kubectl("delete", "pod/writer")
-    wait_for("the detachment", lambda: not get("volumeattachments")["items"], 90, 1)
+    wait_for("the detachment", lambda: not api.list("volumeattachment"), 90, 1)
 
 
 def certificates_rotate():
     wait_for("a new key", lambda: saved_credential(b, "client-key") != first_keys["b"], 120)
     assert not serving_certificate_verifies(c, CA), "a certificate without approval"
-    status = testbed.command("status", at="c", ok=False)
+    status = c.skiff("status", ok=False)
     assert "the serving certificate is not renewed: its request is pending" in status.stdout, status
-    pending = get("csr", "--field-selector=spec.signerName=kubernetes.io/kubelet-serving")["items"]
+    pending = api.list("csr", fieldSelector="spec.signerName=kubernetes.io/kubelet-serving")
     assert [request["spec"]["username"] for request in pending] == ["system:node:c"], pending
     a.kubectl("certificate", "approve", pending[0]["metadata"]["name"])
     wait_for("the serving certificate", lambda: serving_certificate_verifies(c, CA), 60, 1)
@@ -302,43 +279,35 @@ def an_agent_restarts_without_its_token():
     b.stop()
     b.begin("--kubeconfig", str(HOME / "bootstrap.conf"), *cni_flags(b))
     wait_for("exec", lambda: in_pod("on-b", "hostname") == "on-b\n", 60, 1)
-    assert get("pod/on-b")["status"]["containerStatuses"][0]["restartCount"] == 0, "the pod was restarted"
+    assert api.get("pod", "on-b")["status"]["containerStatuses"][0]["restartCount"] == 0, "the pod was restarted"
     time.sleep(30)
     print_memory("30 s after a restart")
 
 
 def no_request_was_refused():
     events = [event for agent in (b, c) for event in audited_requests(HOME / "audit.log", agent)]
-    # The API server's caches learn of a pod shortly after the node does, and the node cancels requests for a deleted pod.
-    harmless = "no relationship found", "bound to a pod scheduled on a different node", "context canceled"
     refused = {
         f"{event['verb']} {event['requestURI']}: {event['responseStatus']}"
         for event in events
         if event["responseStatus"]["code"] in (400, 403, 422, 500)
-        and not any(text in event["responseStatus"]["message"] for text in harmless)
+        and not any(text in event["responseStatus"]["message"] for text in HARMLESS)
     }
     print(f"     {len(events)} requests")
     assert events and not refused, "\n".join(refused)
 
 
-sys.exit(
-    harness.run_steps(
-        "kubeadm node",
-        [
-            the_control_plane_starts,
-            both_agents_join,
-            kube_proxy_runs_before_there_is_a_pod_network,
-            a_cni_plugin_makes_the_nodes_ready,
-            coredns_runs,
-            scheduled_pods_reach_each_others_services,
-            logs_exec_and_port_forward,
-            metrics,
-            pods_change_and_end,
-            a_csi_volume_is_attached_and_expanded,
-            certificates_rotate,
-            an_agent_restarts_without_its_token,
-            no_request_was_refused,
-        ],
-        testbed,
-    )
+sandbox.run_steps(
+    the_control_plane_starts,
+    both_agents_join,
+    kube_proxy_runs_before_there_is_a_pod_network,
+    a_cni_plugin_makes_the_nodes_ready,
+    coredns_runs,
+    scheduled_pods_reach_each_others_services,
+    logs_exec_and_port_forward,
+    metrics,
+    pods_change_and_end,
+    a_csi_volume_is_attached_and_expanded,
+    certificates_rotate,
+    an_agent_restarts_without_its_token,
+    no_request_was_refused,
 )

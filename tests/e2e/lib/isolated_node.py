@@ -9,10 +9,11 @@ import tempfile
 
 import container_view
 import debian
-import harness
-from image_lab import entry, layer
+import sandbox
+from common import IN_VM, SKIFF, wait_for
+from images import docker_archive, entry, layer
+from upstream import KUBECONFIG
 
-IN_VM = "SKIFF_E2E_VM" in os.environ
 NAMESPACE_SETUP = """
 ip link set lo up; ip link add eth0 type veth peer name peer; ip addr add 192.0.2.1/24 dev eth0
 ip link set eth0 up; ip link set peer up; ip route add default via 192.0.2.2
@@ -34,12 +35,6 @@ KUBELET = {
     "authentication": {"anonymous": {"enabled": True}, "webhook": {"enabled": False}},
     "evictionHard": {"nodefs.available": "1%", "imagefs.available": "1%"},
     "imageGCHighThresholdPercent": 100,
-}
-KUBECONFIG = {
-    "current-context": "c",
-    "contexts": [{"name": "c", "context": {"cluster": "c", "user": "c"}}],
-    "users": [{"name": "c", "user": {"token": "admin"}}],
-    "clusters": [{"name": "c", "cluster": {"server": "https://127.0.0.1:6443", "insecure-skip-tls-verify": True}}],
 }
 NETWORK = {"type": "bridge", "isGateway": True, "ipam": {"type": "host-local", "subnet": "10.42.0.0/16"}}
 CONTAINERD = """version = 3
@@ -97,14 +92,13 @@ def run_isolated(**env):
 
 
 def spawn(*argv):
-    subprocess.Popen(argv, stdout=open(f"{os.path.basename(argv[0])}.log", "w"), stderr=subprocess.STDOUT)
+    log = os.path.abspath(os.path.basename(argv[0]) + ".log")
+    sandbox.logs.append(log)
+    subprocess.Popen(argv, stdout=open(log, "w"), stderr=subprocess.STDOUT)
 
 
 def answers(path):
-    try:
-        return container_view.request("GET", path)[0] == 200
-    except OSError:
-        return False
+    return container_view.admin().attempt("GET", path).status == 200
 
 
 def set_up_namespaces(scratch):
@@ -124,13 +118,7 @@ def set_up_namespaces(scratch):
 def start_api_server(etcd_flags):
     if IN_VM:  # where kube-apiserver would take most of the time
         disabled = "scheduler,controllers,kubelet,network,proxy,dns,ingress,helm,servicelb,local-storage,metrics-server"
-        return spawn(
-            harness.ROOT / "build/skiff",
-            "server",
-            "--data-dir=data",
-            "--token-auth-file=tokens",
-            f"--disable={disabled}",
-        )
+        return spawn(SKIFF, "server", "--data-dir=data", "--token-auth-file=tokens", f"--disable={disabled}")
     spawn("etcd", *etcd_flags)
     spawn(
         *"kube-apiserver --etcd-servers=http://127.0.0.1:2379 --cert-dir=certificates --token-auth-file=tokens".split(),
@@ -154,9 +142,9 @@ def start_upstream(scratch, archives, etcd_flags=(), **kubelet):
         (scratch / name).write_text(text)
     spawn("containerd", "--config=containerd.toml")
     start_api_server(etcd_flags)
-    harness.wait_for("the API server", lambda: answers("/api/v1/namespaces/default/services/kubernetes"), 180, 1)
+    wait_for("the API server", lambda: answers("/api/v1/namespaces/default/services/kubernetes"), 180, 1)
     pause = layer(entry("pause", (scratch / "probe").read_bytes(), mode=0o755))
-    harness.docker_archive(scratch / "pause.tar", "local.test/pause:1", ["/pause"], layers=[pause], User="65535")
+    docker_archive(scratch / "pause.tar", "local.test/pause:1", ["/pause"], layers=[pause], User="65535")
     for archive in [scratch / "pause.tar", *archives]:
         subprocess.run(["ctr", "-n", "k8s.io", "images", "import", archive], check=True, stdout=subprocess.DEVNULL)
     spawn(

@@ -2,7 +2,6 @@
 
 /run, /var/log and the temporary directory are private too. When the test's process ends, so do all its processes, links,
 mounts and temporary files. Only cgroups are shared with the host, and need remove_cgroup_later()."""
-import atexit
 import contextlib
 import ctypes
 import os
@@ -11,6 +10,7 @@ import shutil
 import signal
 import sys
 import tempfile
+import time
 
 from common import IN_VM, run
 
@@ -66,6 +66,36 @@ def online():
             del os.environ[key]
 
 
+def log_tails():
+    """Yields a title and the last lines of each recent log."""
+    for log in logs[-8:]:
+        if callable(log) or os.path.exists(log):
+            text = log() if callable(log) else pathlib.Path(log).read_text(errors="replace")
+            yield f"end of {log}", "\n".join(line[:400] for line in text.splitlines()[-30:])
+
+
+@contextlib.contextmanager
+def script():
+    """For programs that run without pytest: prints `logs` after a failure, and closes `cleanup`."""
+    with cleanup:
+        try:
+            yield
+            cleanup.close()  # its failures need the logs too
+        except Exception:
+            for title, text in log_tails():
+                print(f"--- {title}\n{text}", file=sys.stderr)
+            raise
+
+
+def run_steps(*steps):
+    """A script() that calls the functions in order, and prints the name of each that succeeds."""
+    with script():
+        for step in steps:
+            began = time.monotonic()
+            step()
+            print(f"ok   {step.__name__} ({time.monotonic() - began:.2f} s)", flush=True)
+
+
 def _mount_disk(place):
     """A sparse file system of a fixed size, because the kubelet acts on the share of its disk that is free."""
     if IN_VM or not os.access("/dev/loop-control", os.W_OK):
@@ -78,7 +108,7 @@ def _mount_disk(place):
         run("mount", "-c", "-t", "ext4", "-o", "loop,nobarrier,noinit_itable", source, place, pass_fds=[file.fileno()])
 
 
-def _set_up(scratch):
+def _set_up(scratch, host_disk):
     call("mount", None, "/", None, MS_REC | MS_SLAVE, None)
     call("mount", "proc", "/proc", "proc", 0, None)
     libc.umount2(b"/sys", MNT_DETACH)  # a user namespace can only cover it
@@ -91,7 +121,8 @@ def _set_up(scratch):
     if nameservers:
         resolver.parent.mkdir(parents=True, exist_ok=True)
         resolver.write_text(nameservers)
-    _mount_disk(scratch)
+    if not host_disk:
+        _mount_disk(scratch)
     scratch.chmod(0o1777)
     (scratch / "log").mkdir()
     call("mount", scratch / "log", "/var/log", None, MS_BIND, None)
@@ -141,11 +172,14 @@ def _clean_host(scratch):
                     os.rmdir(group)
 
 
-def enter():
-    """Returns in a new process inside a new sandbox; the calling process exits with it. The caller must have one thread."""
+def enter(host_disk=False):
+    """Returns in a new process inside a new sandbox; the calling process exits with it. The caller must have one thread.
+
+    Measurements need `host_disk`, because fsync does not reach the hardware from the sandbox's own disk."""
     global name, host_cgroups, _host_network, _cgroups
     sys.stdout.flush()
-    scratch = pathlib.Path(tempfile.mkdtemp(prefix="e2e-"))
+    parent = os.environ.get("TMPDIR", "/var/tmp") if host_disk else None  # /tmp may be a tmpfs
+    scratch = pathlib.Path(tempfile.mkdtemp(prefix="e2e-", dir=parent))
     name = "skiff-" + scratch.name
     host_cgroups = pathlib.Path(f"/proc/1/fd/{os.open('/sys/fs/cgroup', os.O_RDONLY)}")
     _host_network = os.open("/proc/self/ns/net", os.O_RDONLY)
@@ -158,7 +192,6 @@ def enter():
     call("unshare", CLONE_NEWPID)
     _fork_and_wait(lambda: _clean_host(scratch))
     call("unshare", CLONE_NEWNS | CLONE_NEWNET)
-    _set_up(scratch)
+    _set_up(scratch, host_disk)
     _fork_and_wait(_end_other_processes)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    atexit.register(cleanup.close)

@@ -4,7 +4,6 @@ The tests of a module share one sandbox, and so the fixtures of module scope. A 
 the test after a failed one each get a new sandbox, in which all fixtures are set up again."""
 import multiprocessing.connection
 import os
-import pathlib
 import signal
 import traceback
 
@@ -99,7 +98,5 @@ def pytest_runtest_protocol(item, nextitem):
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport():
     report = (yield).get_result()
-    for log in sandbox.logs[-8:] if report.failed else ():
-        if callable(log) or os.path.exists(log):
-            text = log() if callable(log) else pathlib.Path(log).read_text(errors="replace")
-            report.sections.append((f"end of {log}", "\n".join(line[:400] for line in text.splitlines()[-30:])))
+    if report.failed:
+        report.sections.extend(sandbox.log_tails())

@@ -6,6 +6,15 @@ from api import Api
 from common import wait_for
 from x509 import openssl
 
+KUBECONFIG = {
+    "apiVersion": "v1",
+    "kind": "Config",
+    "current-context": "c",
+    "contexts": [{"name": "c", "context": {"cluster": "c", "user": "c"}}],
+    "users": [{"name": "c", "user": {"token": "admin"}}],
+    "clusters": [{"name": "c", "cluster": {"server": "https://127.0.0.1:6443", "insecure-skip-tls-verify": True}}],
+}
+
 
 def start(programs, *flags):
     """Starts kube-apiserver and etcd from the directory `programs`. Returns a client. The tokens are "admin" and "user"."""

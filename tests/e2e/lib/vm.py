@@ -1,10 +1,10 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """./dev vm NAME...: end-to-end tests under Debian's own kernel, for what this machine's may lack: WireGuard, cgroups v2, AppArmor, SELinux.
 
 The machine is emulated, since KVM inside another virtual machine may hang. It has no network.
 It sees this machine's files, and what it writes stays in its memory.
 
-Quote a test with its arguments: ./dev vm "container_parity FILE". SKIFF_VM_KERNEL names another of Debian's kernel
+Quote a test with its arguments: ./dev vm "container_parity --views=FILE". SKIFF_VM_KERNEL names another of Debian's kernel
 metapackages, such as linux-image-6.12-amd64."""
 import base64
 import os
@@ -20,11 +20,12 @@ import tempfile
 import time
 
 import debian
-import harness
-from harness import check, wait_for
+import sandbox
+import tools
+from common import ROOT, wait_for
 
 KERNEL_PACKAGE = os.environ.get("SKIFF_VM_KERNEL", "linux-image-amd64")
-KERNEL = harness.ROOT / "build" / "tools" / KERNEL_PACKAGE
+KERNEL = ROOT / "build" / "tools" / KERNEL_PACKAGE
 APPARMOR = KERNEL.with_name("apparmor")
 RESULT_PORT = "/dev/ttyS1"
 FIRST_MODULES = ["virtio_pci", "9pnet_virtio", "9p", "overlay"]  # needed to load the other modules
@@ -114,10 +115,15 @@ def initramfs(root, release, modules, init, script, kernel=KERNEL, busybox=debia
 class Machine:
     """A guest that runs commands in a shell. It boots from the files `initrd` and `disk` in self.home."""
 
-    def __init__(self):
+    def __init__(self, log_command):
         self.home = pathlib.Path(tempfile.mkdtemp(prefix="skiff-vm-"))
         self.process = None
         self.environment = ""  # lines that precede each script
+        sandbox.logs += [self.home / "console", lambda: self.is_running() and self.run(log_command, ok=False) or ""]
+        sandbox.cleanup.callback(self.remove)
+
+    def is_running(self):
+        return self.process is not None and self.process.poll() is None
 
     def start(self, emulator, shell_device, kernel, kernel_flags):
         """`shell_device` are the flags that connect the character device `shell`. The guest writes "done 0" to it."""
@@ -135,7 +141,9 @@ class Machine:
     def read_result(self, seconds=600):
         text, end = b"", time.monotonic() + seconds
         while not (done := re.search(rb"done (\d+)\r?\n$", text)):
-            assert select.select([self.shell], [], [], max(0, end - time.monotonic()))[0], f"the guest timed out: {text}"
+            assert select.select([self.shell], [], [], max(0, end - time.monotonic()))[
+                0
+            ], f"the guest timed out: {text}"
             text += (more := self.shell.recv(65536))
             assert more, f"the guest stopped: {text}"
         return int(done[1]), text[: done.start()].decode(errors="replace").replace("\r", "")
@@ -207,12 +215,14 @@ def run(commands, kernel_options="", result=os.devnull):
             text=True,
             errors="replace",
         )
-        status = 1
+        status, has_skipped_suite = 1, False
         for line in machine.stdout:
             print(line, end="", flush=True)
             if ended := re.match(r"vm: ended with (\d+)", line):
                 status = int(ended[1])
-        return machine.wait() or status
+            if re.match(r"=+ \d+ skipped", line):  # pytest succeeds even if no test has run
+                has_skipped_suite = True
+        return machine.wait() or status or int(has_skipped_suite)
 
 
 def main(names):
@@ -228,8 +238,8 @@ def main(names):
         import vm_systemd
 
         return vm_systemd.main(names[1:])
-    harness.fetch_kubectl()
-    commands = [[harness.ROOT / "tests/e2e/run", *shlex.split(name)] for name in names]
+    tools.kubectl()  # the guest cannot download it
+    commands = [[ROOT / "tests/e2e/run", *shlex.split(name), "--color=no"] for name in names]
     return run(commands, "lsm=selinux" if "selinux" in names else "")
 
 

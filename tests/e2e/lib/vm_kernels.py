@@ -10,13 +10,15 @@ import shutil
 import sys
 import tempfile
 
-import harness
+import images
+import sandbox
 import vm
-from harness import ROOT, busybox_pod, check
-from image_lab import entry, layer
+from common import ROOT, SKIFF, metric_value
+from images import entry, layer
+from manifests import busybox_pod
 
 sys.path.append(str(ROOT / "packaging"))
-import sysroot  # noqa: E402
+import sysroot
 
 Guest = collections.namedtuple("Guest", "architecture suite kernel cpu page_kib")
 GUESTS = {
@@ -25,10 +27,7 @@ GUESTS = {
     "arm64-16k": Guest("arm64", "trixie", "linux-image-arm64-16k", "cortex-a76", 16),
     "linux-5.10": Guest("amd64", "bullseye", "linux-image-amd64", "Westmere", 4),
 }
-BINARIES = {
-    "amd64": os.environ.get("SKIFF", ROOT / "build/skiff"),
-    "arm64": os.environ.get("SKIFF_ARM64", ROOT / "build-arm64/skiff"),
-}
+BINARIES = {"amd64": SKIFF, "arm64": os.environ.get("SKIFF_ARM64", ROOT / "build-arm64/skiff")}
 EMULATORS = {"amd64": ["qemu-system-x86_64"], "arm64": ["qemu-system-aarch64", "-machine", "virt"]}
 INIT = """#!/busybox sh
 for module in /modules/*; do /busybox insmod $module; done
@@ -97,7 +96,7 @@ def fetch_busybox(architecture):
 
 class Machine(vm.Machine):
     def __init__(self, guest):
-        super().__init__()
+        super().__init__("tail -n 20 /log; skiff status || true")
         self.guest = guest
 
     def boot(self):
@@ -113,7 +112,7 @@ class Machine(vm.Machine):
         shutil.copytree(kernel / "lib/modules", files / "lib/modules", symlinks=True, ignore=unused)
         arm_archive(files / "arm.tar")
         shutil.copy(BINARIES[architecture], files / "skiff")
-        harness.docker_archive(files / "box.tar", "local/busybox:1", ["sh"], layers=[harness.busybox_rootfs(busybox)])
+        images.docker_archive(files / "box.tar", "local/busybox:1", ["sh"], layers=[images.busybox_rootfs(busybox)])
         vm.output("mke2fs", "-q", "-t", "ext4", "-d", files, self.home / "disk", "4G")
         self.start(
             [*EMULATORS[architecture], "-cpu", self.guest.cpu, "-icount", "shift=0"],
@@ -121,11 +120,6 @@ class Machine(vm.Machine):
             kernel / "boot" / f"vmlinuz-{release}",
             f"console={'ttyAMA0' if architecture == 'arm64' else 'ttyS0'} cryptomgr.notests",
         )
-
-    def tail(self, lines):
-        running = self.process and self.process.poll() is None
-        log = running and self.run(f"tail -n {lines} /log; skiff status || true", ok=False)
-        return harness.text_of(self.home / "console")[-3000:] + (log or "")
 
 
 def create(manifest):
@@ -186,7 +180,7 @@ def limits_are_enforced_and_usage_is_reported():
     machine.until("skiff kubectl top pod box | grep Mi")
     metrics = machine.run("skiff kubectl get --raw /metrics | grep ^process_")
     resident = int(machine.run("grep VmRSS /proc/$(cat /pid)/status").split()[1]) << 10
-    assert 0.5 < harness.metric_value(metrics, "process_resident_memory_bytes") / resident < 2, f"{resident}: {metrics}"
+    assert 0.5 < metric_value(metrics, "process_resident_memory_bytes") / resident < 2, f"{resident}: {metrics}"
     machine.run("skiff kubectl delete pod large plain")
 
 
@@ -229,12 +223,12 @@ def arm_archive(path):
 
     def blob(kind, content):
         data = content if isinstance(content, bytes) else json.dumps({"schemaVersion": 2, **content}).encode()
-        files["blobs/" + harness.digest(data).replace(":", "/")] = data
-        return {"mediaType": f"application/vnd.oci.image.{kind}", "digest": harness.digest(data), "size": len(data)}
+        files["blobs/" + images.digest(data).replace(":", "/")] = data
+        return {"mediaType": f"application/vnd.oci.image.{kind}", "digest": images.digest(data), "size": len(data)}
 
-    rootfs, manifests = harness.busybox_rootfs(fetch_busybox("armhf")), []
+    rootfs, manifests = images.busybox_rootfs(fetch_busybox("armhf")), []
     for variant in "v5", "v7", "v6":
-        config = blob("config.v1+json", harness.image_config([rootfs], ["echo", variant]))
+        config = blob("config.v1+json", images.image_config([rootfs], ["echo", variant]))
         manifest = blob("manifest.v1+json", {"config": config, "layers": [blob("layer.v1.tar", rootfs)]})
         manifests.append({**manifest, "platform": {"os": "linux", "architecture": "arm", "variant": variant}})
     index = blob("index.v1+json", {"manifests": manifests})
@@ -272,8 +266,11 @@ def run(name):
     ]
     if name == "arm64-4k":  # Debian's 32-bit programs are aligned for 4 KB pages
         steps.append(the_newest_32_bit_variant_runs_confined)
-    return harness.run_steps(name, [*steps, uninstall_needs_no_init_system], machine)
+    sandbox.run_steps(*steps, uninstall_needs_no_init_system)
 
 
 def main(prefix):
-    return max(run(name) for name in GUESTS if name.startswith(prefix))
+    for name in GUESTS:
+        if name.startswith(prefix):
+            print("==", name)
+            run(name)

@@ -1,10 +1,10 @@
 """./dev vm rootless: `skiff up` as an ordinary user with a systemd session and cgroups v2."""
 import json
 
-import harness
+import sandbox
 import vm_systemd
-from harness import busybox_pod, check
-from vm_systemd import SKIFF
+from common import SKIFF
+from manifests import busybox_pod
 
 AS_USER = "setpriv --reuid 60000 --regid 60000 --clear-groups env -i PATH=/usr/bin HOME=/var/lib/skiff/dev SKIFF_CLUSTERS=/var/lib/skiff/dev/clusters /usr/local/bin/skiff"
 machine = None
@@ -53,8 +53,6 @@ def no_cgroup_is_left():
 def main():
     global machine
     machine = vm_systemd.Machine()
-    return harness.run_steps(
-        "rootless",
-        [a_cluster_starts_in_a_delegated_scope, limits_are_enforced_and_usage_is_reported, no_cgroup_is_left],
-        machine,
+    sandbox.run_steps(
+        a_cluster_starts_in_a_delegated_scope, limits_are_enforced_and_usage_is_reported, no_cgroup_is_left
     )

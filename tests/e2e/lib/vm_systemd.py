@@ -7,18 +7,18 @@ The first step runs before any other, and they depend on that one only. The name
 `skiff install --hardened`, which need no other."""
 import contextlib
 import json
-import os
 import pathlib
 import re
 import tempfile
 import time
 
-import harness
 import releases
+import sandbox
 import vm
-from harness import busybox_pod, check
+from common import ROOT, SKIFF, text_of
+from images import docker_archive
+from manifests import busybox_pod
 
-SKIFF = os.environ.get("SKIFF", str(harness.ROOT / "build" / "skiff"))
 INIT = """#!/busybox sh
 for module in /modules/*; do /busybox insmod $module; done
 /busybox mkdir -p /host /disk /new /dev
@@ -99,14 +99,14 @@ def fetch_resolved():
 
 class Machine(vm.Machine):
     def __init__(self):
-        super().__init__()
+        super().__init__("journalctl -u 'skiff*' -n 30 -o cat")
         self.release = vm.fetch_kernel()
         (self.home / "root").mkdir()
         prepare = PREPARE.format(kernel=vm.KERNEL, resolved=fetch_resolved())
         modules = [*vm.FIRST_MODULES, "virtio_blk", "crc32c_generic", "ext4"]
         (self.home / "initrd").write_bytes(vm.initramfs(self.home / "root", self.release, modules, INIT, prepare))
         vm.output("mke2fs", "-q", "-t", "ext4", self.home / "disk", "2G")
-        harness.docker_archive(self.home / "box.tar", "local/box:1", ["sh"])
+        docker_archive(self.home / "box.tar", "local/box:1", ["sh"])
         releases.package(SKIFF, self.home / "package")
 
     def boot(self, clock="utc", kernel_flags=""):
@@ -117,15 +117,11 @@ class Machine(vm.Machine):
             f"console=ttyS0 systemd.show_status=0 systemd.unit=multi-user.target {kernel_flags}",
         )
 
-    def tail(self, lines):
-        journal = self.run(f"journalctl -u 'skiff*' -n {lines} -o cat", ok=False) if self.process.poll() is None else ""
-        return harness.text_of(self.home / "console")[-3000:] + (journal or "")
-
     def shut_down(self, command):
         self.shell.sendall(f"systemctl {command}\n".encode())
         self.process.wait(600)
         self.shell.close()
-        assert "Waiting for process" not in harness.text_of(self.home / "console"), "systemd waited for a process"
+        assert "Waiting for process" not in text_of(self.home / "console"), "systemd waited for a process"
 
 
 machine = None
@@ -469,7 +465,7 @@ def a_hardened_control_plane_is_restored():
         """head -c 700000 /dev/urandom > /tmp/large; skiff kubectl create configmap large --from-file /tmp/large
         skiff snapshot save /tmp/saved; test $(stat -c %s /tmp/saved) -gt 1048576; skiff kubectl create configmap later"""
     )
-    guide = (harness.ROOT / "docs/guides/hardened-installation.md").read_text()
+    guide = (ROOT / "docs/guides/hardened-installation.md").read_text()
     machine.run(re.search(r"```\n(systemctl stop.*?)```", guide, re.S)[1].replace("SNAPSHOT", "/tmp/saved"))
     machine.until("skiff kubectl exec plain -- true")
     machine.run("skiff kubectl get configmap later 2>&1 | grep NotFound")
@@ -522,6 +518,6 @@ def main(names):
         return "the steps are:\n  " + "\n  ".join(known)
     machine = Machine()
     if names == ["hardened"]:
-        return harness.run_steps("systemd", HARDENED_STEPS, machine)
+        return sandbox.run_steps(*HARDENED_STEPS)
     steps = STEPS[:1] + [step for step in STEPS[1:] if not names or step.__name__ in names]
-    return harness.run_steps("systemd", steps + (HARDENED_STEPS if not names or "hardened" in names else []), machine)
+    return sandbox.run_steps(*steps, *(HARDENED_STEPS if not names or "hardened" in names else []))
