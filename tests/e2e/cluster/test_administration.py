@@ -32,6 +32,7 @@ def cluster(datastore):
     flags = ["--raft-election-timeout", "1s"] if datastore == "raft" else []
     a, b, c = cluster = Cluster("--disable", "kubelet,network,proxy,dns,ingress", *flags, datastore=datastore)
     a.start(*first_flags(cluster))
+    wait_for_agent_secret(a)
     a.api.create(*(manifest("Secret", name, data=data) for name, data in DATA.items()))
     for server in b, c:
         server.begin(*join_at(a, OLD))
@@ -46,6 +47,11 @@ def spare(cluster):
 
 def first_flags(cluster):
     return ["--token", OLD, "--agent-token", OLD_AGENT, *([] if cluster.etcd else ["--cluster-init"])]
+
+
+def wait_for_agent_secret(server):
+    """The server stores it after it has become ready."""
+    server.api.wait("secret", "bootstrap-token-agents", namespace="kube-system")
 
 
 def wait_for_servers(cluster):
@@ -172,7 +178,9 @@ def test_join_secrets_are_rotated_and_revoked(cluster, spare):
 
 def test_rotated_secret_admits_nobody():
     a, agent = Cluster(*NO_NODE, servers="a", agents="b")
-    a.start("--agent-token", OLD_AGENT).skiff("token", "rotate", "--agent")
+    a.start("--agent-token", OLD_AGENT)
+    wait_for_agent_secret(a)
+    a.skiff("token", "rotate", "--agent")
     expect_refusal(agent, a, OLD_AGENT)
 
 

@@ -172,9 +172,7 @@ def check_that_only_ordinary_nodes_lose_their_pods(api):
 
 def cut_power(agent):
     agent.kill()
-    node_state.end_pods(agent.state)
-    node_state.remove_network_namespaces(agent.state)
-    shutil.rmtree(agent.state)
+    node_state.reset_as_by_reboot(agent.state)
     run("ip", "link", "del", agent.link)
     agent.network = attach_network(agent.link, agent.ip)
     agent.prefix[-1] = agent.network.name

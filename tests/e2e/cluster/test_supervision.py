@@ -245,8 +245,6 @@ def test_quarantined_policy_allows_nothing(cluster):
     crash_twice(a, a, "crash:network-policy:rules:fatal", network_policy("fatal", "on-a", ingress=[{}]))
     wait_for_status(a, "networkpolicies.networking.k8s.io default/fatal is quarantined")
     wait_for("isolation", lambda: not curl(b.network, address))
-    # A node keeps its watch of all pods after the last policy is gone, but may then no longer start it again.
-    b.expected_refusal = "cannot (list|watch) resource ..pods.* at the cluster scope"
     a.api.delete("networkpolicy", "fatal")
     wait_for("the pod", lambda: curl(b.network, address))
     wait_for_release(a)
