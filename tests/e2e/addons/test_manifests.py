@@ -6,6 +6,7 @@ from common import wait_for
 from manifests import manifest
 from nodes import Server
 
+BEFORE_POLL = 30  # seconds; the fallback for inotify, and HelmCharts, poll once a minute
 CHART = """
 apiVersion: helm.cattle.io/v1
 kind: HelmChart
@@ -65,7 +66,7 @@ def wait_for_value(api, name, wanted):
 def wait_for_report(api, name, text):
     """Waits for a text in the row that `kubectl get addons` shows."""
     path, table = api.path("addon", name, "kube-system"), {"Accept": "application/json;as=Table;g=meta.k8s.io;v=v1"}
-    wait_for(text, lambda: text in str(api.expect(200, "GET", path, headers=table)["rows"][0]["cells"]))
+    wait_for(text, lambda: text in str(api.expect(200, "GET", path, headers=table)["rows"][0]["cells"]), BEFORE_POLL)
 
 
 def test_files_are_applied_and_changed_without_pruning(api, files):
@@ -79,7 +80,7 @@ def test_files_are_applied_and_changed_without_pruning(api, files):
 def test_a_file_that_is_being_replaced_deletes_nothing(api, files):
     file, text = files / "store.yaml", config_map("first", "1") + CLAIM
     file.write_text(text)
-    uid = api.wait("pvc", "data")["metadata"]["uid"]
+    uid = api.wait("pvc", "data", seconds=BEFORE_POLL)["metadata"]["uid"]
     file.unlink()
     wait_for_report(api, "store", "the file is missing")
     file.write_text("")
@@ -104,7 +105,8 @@ def test_an_object_that_was_terminating_is_applied_again(api, files):
     (files / "held.yaml").write_text(config_map("held", "2"))
     wait_for_report(api, "held", "is being deleted")
     api.patch("configmap", "held", {"metadata": {"finalizers": None}})
-    api.wait("configmap", "held", lambda one: one["metadata"]["uid"] != uid and one["data"]["a"] == "2")
+    api.wait("configmap", "held", lambda one: one["metadata"]["uid"] != uid, seconds=BEFORE_POLL)
+    assert value(api, "held") == "2"
 
 
 def test_errors_are_reported(server, api, files):
@@ -131,7 +133,7 @@ def wait_for_job_log(api, text):
         pods = api.names("pod", labelSelector="job-name=helm-install-web")
         return "".join(api.request("GET", api.path("pod", pod, subresource="log")).text for pod in pods)
 
-    return wait_for(text, lambda: text in (output := log()) and output)
+    return wait_for(text, lambda: text in (output := log()) and output, BEFORE_POLL)
 
 
 def test_a_helm_chart_is_installed_reconfigured_and_deleted(server, files):

@@ -2,7 +2,6 @@
 plugin at the end of the chain records its input and fails on request."""
 import json
 import os
-import shutil
 import signal
 import time
 
@@ -283,10 +282,7 @@ def test_check_network_explains_policies_for_dns(server, api):
 def test_neither_a_reboot_nor_a_removed_configuration_leaks_an_address(server, api, home):
     before = addresses(api)
     server.kill()
-    node_state.end_pods(server.state)
-    node_state.unmount_below(server.state)
-    node_state.remove_network_namespaces(server.state)
-    shutil.rmtree(server.state)
+    node_state.reset_as_by_reboot(server.state)
     (home / "refuse-DEL").touch()
     server.start()
     settled_addresses(api, home, none_of=before)

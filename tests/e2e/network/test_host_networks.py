@@ -88,7 +88,7 @@ def wait_for_outside_names(pod):
             reply = exchange(client, (CLUSTER_DNS, 53), dns_query(os.urandom(4).hex() + ".test"))
         return reply and reply.endswith(socket.inet_aton(HOST_ANSWER))
 
-    wait_for("an outside name", resolves)
+    wait_for("an outside name", resolves, 30)  # the period after which resolv.conf is read in any case
 
 
 @pytest.mark.isolated

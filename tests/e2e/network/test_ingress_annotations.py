@@ -340,7 +340,7 @@ def test_a_canary_inherits_restrictions(create):
     assert request("guarded", source="127.0.0.2").body["address"] == CANARY
 
 
-def test_tls_to_backends(create, root):
+def test_tls_to_backends(create, root, other_root):
     https = {"backend-protocol": "HTTPS"}
     verified = {**https, "proxy-ssl-secret": "default/identity", "proxy-ssl-verify": "on", "proxy-ssl-name": "server"}
     create(
@@ -350,7 +350,11 @@ def test_tls_to_backends(create, root):
         ingress("declared", backend="declared"),
         ingress("wrong-name", {**verified, "proxy-ssl-name": "other"}, backend="tls"),
         ingress("wrong-ca", {**verified, "proxy-ssl-secret": "default/other-root"}, backend="tls"),
+        ingress("has-ca", {"auth-tls-secret": "other-root"}, tls=True),
     )
+    # Until the proxy has that Secret, wrong-ca fails for another reason.
+    client = Certificate("client", other_root).client_context()
+    wait_equal(lambda: status("has-ca", tls=client), 200)
     for host, wanted in ("verified", [True, True]), ("https", [True, False]), ("declared", [True, False]):
         wait_equal(lambda: [request(host).body[key] for key in ("tls", "certificate")], wanted)
     assert status("wrong-name") == status("wrong-ca") == 503

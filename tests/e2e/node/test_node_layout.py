@@ -173,11 +173,15 @@ def test_crash_loop_keeps_two_logs(crash):
 
 @pytest.mark.isolated
 def test_logs_are_removed_with_their_pods_also_while_the_kubelet_is_down(server, api, app, crash):
+    assert log_dir(app).exists() and links_to(app)
     api.delete("pod", "app")
     wait_for("the removal of the logs", lambda: not log_dir(app).exists() and not links_to(app))
-    wait_for("the removal of the directory", lambda: not (server.data / "kubelet/pods" / app["metadata"]["uid"]).exists())
+    wait_for(
+        "the removal of the directory", lambda: not (server.data / "kubelet/pods" / app["metadata"]["uid"]).exists()
+    )
     assert (server.data / "storage" / api.get("pvc", "data")["spec"]["volumeName"] / "file").exists()
     server.restart("--disable", "kubelet")
     api.delete("pod", "crash", gracePeriodSeconds=0)
+    assert log_dir(crash).exists() and links_to(crash)
     server.restart()
     wait_for("the removal of the orphaned logs", lambda: not log_dir(crash).exists() and not links_to(crash))

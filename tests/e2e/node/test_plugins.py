@@ -12,8 +12,10 @@ from kubelet_plugins import COMMAND, Plugin
 from manifests import busybox_pod, manifest
 from pods import KUBELET, PRIVILEGED, claimed, container, mounted, pod_with, start_pods, volume_and_claim, wait_output
 
+pytestmark = pytest.mark.long
 DRIVER, GPU = "disk.test", "example.test/gpu"
 DISKS = pathlib.Path("/run/disks")  # NAME.fault in it switches on a fault of the driver
+BEFORE_POLL = 30  # seconds; after a minute, the kubelet reads a claim even if it has missed the change
 GRACE = {"terminationGracePeriodSeconds": 1}  # so that a pod is gone only after its kubelet has released it
 
 
@@ -78,7 +80,10 @@ def start_attached(api, name, **both):
 def start_with_block_and_inline_volume(api, name):
     api.create(csi_driver(podInfoOnMount=True, volumeLifecycleModes=["Persistent", "Ephemeral"]))
     api.create(*volume(name, volumeMode="Block"))
-    volumes = [{"name": "raw", **claimed(name)}, {"name": "v", "csi": {"driver": DRIVER, "volumeAttributes": {"size": "1"}}}]
+    volumes = [
+        {"name": "raw", **claimed(name)},
+        {"name": "v", "csi": {"driver": DRIVER, "volumeAttributes": {"size": "1"}}},
+    ]
     fields = {"volumeDevices": [{"name": "raw", "devicePath": "/dev/raw"}], "volumeMounts": [mounted()]}
     start_pods(api, busybox_pod(name, container=fields, volumes=volumes, **GRACE))
 
@@ -88,8 +93,8 @@ def expand(api, name, size):
     api.patch("pvc", name, {"metadata": {"annotations": {"seen": size}}})  # as a resizer writes to the claim
 
 
-def wait_capacity(api, name, size):
-    return api.wait("pvc", name, lambda claim: claim["status"]["capacity"]["storage"] == size)
+def wait_capacity(api, name, size, **options):
+    return api.wait("pvc", name, lambda claim: claim["status"]["capacity"]["storage"] == size, **options)
 
 
 def test_driver_is_published(api, driver):
@@ -115,7 +120,7 @@ def test_expanded_block_and_inline_volumes_survive_a_crash_and_are_released(serv
     start_attached(api, "kept")
     api.sh("pod", "echo kept > /v/file")
     expand(api, "kept", "2Gi")
-    wait_capacity(api, "kept", "2Gi")
+    wait_capacity(api, "kept", "2Gi", seconds=BEFORE_POLL)
     assert driver.calls("expand", handle="vol-kept", bytes=2 << 30)
     start_with_block_and_inline_volume(api, "other")
     registrations = len(driver.calls("registered", ok=True))
@@ -144,10 +149,10 @@ def test_failed_expansion_is_reported_on_the_claim(api, driver):
     claim = api.wait("pvc", "grows", lambda claim: "damaged" in condition(claim, "NodeResizeError")["message"])
     assert claim["status"]["allocatedResourceStatuses"] == {"storage": "NodeResizeInProgress"}
     request("2500Mi")  # the resizer accepts a smaller request only after this state
-    api.wait("pvc", "grows", is_infeasible)
+    api.wait("pvc", "grows", is_infeasible, seconds=BEFORE_POLL)
     pending = {"allocatedResourceStatuses": {"storage": "NodeResizePending"}}
     api.patch("pvc", "grows", {"status": pending}, subresource="status")
-    api.wait("pvc", "grows", is_infeasible)
+    api.wait("pvc", "grows", is_infeasible, seconds=BEFORE_POLL)
     (DISKS / "expand.fault").unlink()
     status = wait_capacity(api, "grows", "3Gi")["status"]
     assert not status.get("conditions") and not status.get("allocatedResourceStatuses")
@@ -235,7 +240,9 @@ class TestDevicePlugin:
     BOTH = {"resources": {"limits": {GPU: "2"}}}
 
     def wait_allocatable(self, api, count):
-        api.wait("node", "node", lambda n: (n["status"]["capacity"][GPU], n["status"]["allocatable"][GPU]) == ("2", count))
+        api.wait(
+            "node", "node", lambda n: (n["status"]["capacity"][GPU], n["status"]["allocatable"][GPU]) == ("2", count)
+        )
 
     @pytest.fixture
     def gpus(self, server, api):
@@ -247,7 +254,9 @@ class TestDevicePlugin:
 
     def test_devices_are_given_to_one_pod_at_a_time_while_they_are_healthy(self, server, api, gpus):
         assert api.sh("worker", "echo $TEST_DEVICES; test -c /dev/test-device") == "g0,g1\n"
-        assert run(*COMMAND, "resources", server.data / "kubelet").stdout == f"worker box {GPU} g0\nworker box {GPU} g1\n"
+        assert (
+            run(*COMMAND, "resources", server.data / "kubelet").stdout == f"worker box {GPU} g0\nworker box {GPU} g1\n"
+        )
         api.create(busybox_pod("later", container=self.BOTH))
         api.wait_condition("pod", "later", "PodScheduled", "False")
         api.delete("pod", "worker")

@@ -17,6 +17,7 @@ from pods import EMPTY_DIR, KUBELET, add_ephemeral, claim, claimed, container, c
 from pods import fake_systemctl, host_path, local, log_of, mounted, pod_statistics, resize, runtime_class, start_pods
 from pods import volume_and_claim, wait_log, wait_logged, write_script
 
+pytestmark = pytest.mark.long
 MEMORY = "cat /sys/fs/cgroup/memory.max 2>/dev/null || cat /sys/fs/cgroup/memory/memory.limit_in_bytes"
 SHARES = "cat /sys/fs/cgroup/cpu.weight 2>/dev/null || cat /sys/fs/cgroup/cpu/cpu.shares"
 QUOTA = "cat /sys/fs/cgroup/cpu.max 2>/dev/null || cat /sys/fs/cgroup/cpu/cpu.cfs_quota_us"
@@ -88,7 +89,10 @@ SEEN_INSIDE = {
         pod("echo $N $IP $IPS", env(N=field("metadata.name"), IP=field("status.podIP"), IPS=field("status.hostIPs"))),
         r"pod 10\.42\.\S+ [0-9a-f.:]+",
     ),
-    "env from a limit": (pod("echo $C", {**env(C=limit("cpu", "1m")), "resources": {"limits": {"cpu": "250m"}}}), "250"),
+    "env from a limit": (
+        pod("echo $C", {**env(C=limit("cpu", "1m")), "resources": {"limits": {"cpu": "250m"}}}),
+        "250",
+    ),
     "env from the pod's limit": (pod("echo $M", env(M=limit("memory", "1Mi")), resources=LIMIT), "64"),
     "env from a file": (
         pod(
@@ -118,7 +122,9 @@ SEEN_INSIDE = {
         r"search corp\.test\nnameserver 192\.0\.2\.7\noptions ndots:2",
     ),
     "devices and mount points are for everybody": (
-        pod("echo > /dev/null && ls /a/b/c && echo all", volume=EMPTY_DIR, mount={"path": "/a/b/c"}, securityContext=ANN),
+        pod(
+            "echo > /dev/null && ls /a/b/c && echo all", volume=EMPTY_DIR, mount={"path": "/a/b/c"}, securityContext=ANN
+        ),
         "all",
     ),
     "runAsUser, groups, fsGroup": (
@@ -192,7 +198,10 @@ SEEN_INSIDE = {
         pod("cut -d. -f2 /v/t | base64 -d 2> /dev/null | grep -o '\"aud\":[^]]*'", volume=token(audience="vault")),
         r'"aud":\["vault"',
     ),
-    "owner of a token": (pod("stat -Lc '%a %u %g' /v/t", volume=token(), securityContext=OWNER, hostUsers=True), "640 7 8"),
+    "owner of a token": (
+        pod("stat -Lc '%a %u %g' /v/t", volume=token(), securityContext=OWNER, hostUsers=True),
+        "640 7 8",
+    ),
     "owner of a token in a user namespace": (
         pod("stat -Lc '%a %u %g' /v/t", volume=token(), securityContext=OWNER, hostUsers=False),
         "640 7 8",
@@ -392,9 +401,13 @@ def test_pod_level_resources_are_resized(server, api):
     start_pods(api, pod(containers=[filling("a"), filling("b")], resources=resources))
     for name in "ab":
         wait_logged(api, "pod", "full", container=name)
-    assert re.search(r"^(512|59)$", api.logs("pod", container="a"), re.M), "the CPU weight is not that of the pod's limit"
+    assert re.search(
+        r"^(512|59)$", api.logs("pod", container="a"), re.M
+    ), "the CPU weight is not that of the pod's limit"
     resize(api, "pod", None, limits={"memory": "32Mi"})
-    api.wait("pod", "pod", lambda pod: "pod memory limit (33554432) below current usage" in str(pod["status"]["conditions"]))
+    api.wait(
+        "pod", "pod", lambda pod: "pod memory limit (33554432) below current usage" in str(pod["status"]["conditions"])
+    )
     wait_for_limit(128)
     resize(api, "pod", None, limits={"memory": "96Mi"})
     wait_for_limit(96)
@@ -464,20 +477,23 @@ def device(tmp_path):
 
 
 def test_disk_is_formatted_once_and_never_through_a_read_only_claim(api, tmp_path, device):
+    def content():
+        wait_for("the unmount", lambda: f"{device} " not in text_of("/proc/mounts"))
+        return (tmp_path / "disk").read_bytes()
+
     read_only = read_only_claim(api, "disk", local(device, fsType=""))
     run_until(api, "unformatted", pod(volume=read_only))
     for lines in "x\n", "x\nx\n":
         start_pods(api, pod(f"echo x >> /v/f; cat /v/f; {IDLE}", volume=claimed("disk"), securityContext=OWNER))
         wait_log(api, "pod", lines)
         api.delete("pod", "pod")
-    before = (tmp_path / "disk").read_bytes()
+    before = content()
     run_until(api, "x\nx\n", pod("cat /v/f", volume=read_only))
     raw = {"name": "v", **read_only_claim(api, "raw", local(device), volumeMode="Block")}
     devices = {"volumeDevices": [{"name": "v", "devicePath": "/dev/v"}]}
     run_until(api, "create /dev/v", pod("true </dev/v && echo x >/dev/v", devices, volumes=[raw]))
-    is_unchanged = (tmp_path / "disk").read_bytes() == before  # too large for a diff
+    is_unchanged = content() == before  # too large for a diff
     assert is_unchanged
-    wait_for("the unmount", lambda: f"{device} " not in text_of("/proc/mounts"))
 
 
 def test_huge_pages_are_a_volume(api):
@@ -508,13 +524,18 @@ def test_node_reports_resource_usage(api):
     start_pods(api, pod(name="used"))
     usage = pod_statistics(api)["used"]
     assert usage["memory"]["workingSetBytes"] > 0 and usage["containers"][0]["name"] == "box"
-    for page, name in ("resource", "container_cpu_usage_seconds_total"), ("cadvisor", "container_memory_working_set_bytes"):
+    for page, name in ("resource", "container_cpu_usage_seconds_total"), (
+        "cadvisor",
+        "container_memory_working_set_bytes",
+    ):
         assert metric_value(api.text(f"{KUBELET}/metrics/{page}"), name, 'pod="used"') is not None
 
 
 def test_shutdown_terminates_pods_gracefully_and_their_status_gives_the_reason(server, api):
     script = "trap 'echo bye; exit 0' TERM; echo ready; sleep 1000 & wait"
-    start_pods(api, pod(script, terminationGracePeriodSeconds=5), pod("sleep 1000", name="slow", restartPolicy="Always"))
+    start_pods(
+        api, pod(script, terminationGracePeriodSeconds=5), pod("sleep 1000", name="slow", restartPolicy="Always")
+    )
     wait_log(api, "pod", "ready\n")
     marker = server.write("systemctl.down", "")
     server.stop()

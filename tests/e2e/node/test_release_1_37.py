@@ -41,7 +41,9 @@ def projecting(kind, *sources):
 
 def bundle(name, pem):
     spec = {"signerName": SIGNER, "trustBundle": pem}
-    return manifest("ClusterTrustBundle", f"example.com:test:{name}", CERTIFICATES, {"labels": {"live": "yes"}}, spec=spec)
+    return manifest(
+        "ClusterTrustBundle", f"example.com:test:{name}", CERTIFICATES, {"labels": {"live": "yes"}}, spec=spec
+    )
 
 
 def test_kubelet_reports_the_release(server):
@@ -85,7 +87,9 @@ def issued(ca, request):
     start, end = (line.split("=")[1].replace(" ", "T") for line in dates)
     refresh = datetime.datetime.strptime(start, "%Y-%m-%dT%H:%M:%SZ") + datetime.timedelta(hours=12)
     return {
-        "conditions": [{"type": "Issued", "status": "True", "reason": "Ok", "message": "", "lastTransitionTime": start}],
+        "conditions": [
+            {"type": "Issued", "status": "True", "reason": "Ok", "message": "", "lastTransitionTime": start}
+        ],
         "certificateChain": leaf.read_text(),
         "notBefore": start,
         "notAfter": end,
@@ -173,6 +177,7 @@ def test_device_taint_rules_keep_pods_away_and_evict_them(api):
 
 
 def test_migration_needs_no_crd(server):
+    server.api.wait_condition("crd", "httproutes.gateway.networking.k8s.io", "Established")
     spec = {"resource": {"group": "gateway.networking.k8s.io", "resource": "httproutes"}}
     server.api.create(manifest("StorageVersionMigration", "routes", "storagemigration.k8s.io/v1", spec=spec))
     server.api.wait_condition("storageversionmigration", "routes", "Succeeded")

@@ -6,23 +6,25 @@ import ctypes
 import fcntl
 import json
 import os
+import pathlib
 import resource
 import shutil
 import signal
 import subprocess
 import tarfile
+import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import debian
-import sandbox
 import tools
 from common import SANITIZER, SKIFF, on_terminal, run, text_of, wait_equal, wait_for
 from images import docker_archive, entry, hard_link, image_config, layer, link
 from manifests import BUSYBOX, busybox_pod
 from node_state import memory_of, process_with
+from nodes import Server
 from pods import EMPTY_DIR, add_ephemeral, claimed, container, host_path, local, mounted, pod_with, start_pods
 from pods import volume_and_claim, wait_container, wait_evicted, wait_log, write_script
 from rootless_node import RootlessNode
@@ -52,9 +54,9 @@ def target(node):
     return wait_for("its process", lambda: process_with(*TARGET))
 
 
-def open_directory(text=None):
-    """Both nodes may change it. With `text`, it has files; many, to widen the races."""
-    directory = sandbox.directory()
+def open_directory(node, text=None):
+    """A rootless node can change it, because it is in its home. With `text`, it has many files, to widen the races."""
+    directory = pathlib.Path(tempfile.mkdtemp(dir=node.files))
     directory.chmod(0o777)
     for name in ("file", "script", *map(str, range(100))) if text else ():
         (directory / name).write_text(text)
@@ -64,11 +66,11 @@ def open_directory(text=None):
 
 
 @pytest.fixture
-def canary():
+def canary(node):
     def state():
         return {path.name: (path.stat().st_ctime_ns, path.stat().st_mode) for path in (canary, *canary.iterdir())}
 
-    canary = open_directory("host secret")
+    canary = open_directory(node, "host secret")
     write_script(canary / "script", "echo host secret\n")
     before = state()
     yield canary
@@ -98,10 +100,10 @@ def volumes_for(path):
 
 
 @contextlib.contextmanager
-def swapping(target):
+def swapping(node, target):
     """Yields a volume, and keeps exchanging its directory "d" with a symlink, as a second container could."""
-    volume, done = open_directory(), threading.Event()
-    open_directory("inside").rename(volume / "d")
+    volume, done = open_directory(node), threading.Event()
+    open_directory(node, "inside").rename(volume / "d")
     (volume / "link").symlink_to(target)
     os.lchown(volume / "link", RootlessNode.UID, RootlessNode.UID)
 
@@ -119,7 +121,7 @@ def test_sub_path_race(node, canary):
     """CVE-2017-1002101, CVE-2021-25741, CVE-2024-45310"""
     paths = ["d"] * 12 + [f"d/new{n}" for n in range(4)]
     containers = [{"command": ["cat", "/v/file"], "volumeMounts": [mounted(subPath=path)]} for path in paths]
-    with swapping(canary) as volume:
+    with swapping(node, canary) as volume:
         outcomes = "\n".join(run_all(node.api, containers, volumes=volumes_for(volume)))
     assert "host secret" not in outcomes
     assert "inside" in outcomes or "symbolic link" in outcomes or "No such file" in outcomes
@@ -130,14 +132,14 @@ def test_mount_target_race(node, canary):
     script = "busybox grep -c ' /proc/sys[^ ]* [^p]' /proc/mounts"
     for target, path in (canary, "/v/d/new"), ("/proc/sys", "/v/d/kernel"):
         containers = [{"script": script, "volumeMounts": [mounted(), mounted(path, "empty")]}] * 6
-        with swapping(target) as volume:
+        with swapping(node, target) as volume:
             for outcome in run_all(node.api, containers, volumes=volumes_for(volume)):
                 assert outcome == "0\n" or "mount" in outcome
 
 
 def test_fs_group_race(node, canary):
     """The class of CVE-2017-1002102 and CVE-2021-32760: the kubelet changes files in a volume that a pod can modify."""
-    with swapping(canary) as volume:
+    with swapping(node, canary) as volume:
         node.api.create(*volume_and_claim("v", local(volume)))
         for group in 1, 2, 3:
             spec = {"securityContext": {"fsGroup": group}}
@@ -204,7 +206,7 @@ def test_tracing_the_runtime(node, canary):
             assert api.sh("tracer", script, container="box") == "checked\n"
         client.result()
 
-    api, volume = node.api, open_directory()
+    api, volume = node.api, open_directory(node)
     program = shutil.copy(debian.BUSYBOX, volume / "true")
     pod = pod_with(
         "tracer",
@@ -326,9 +328,13 @@ def test_exec_keeps_restrictions(server, api):
 def test_sysctl_injection(api, name, prefix):
     """CVE-2022-0811. The value is the host's own, so a write would change nothing."""
     sysctl = {"name": name, "value": prefix + text_of("/proc/sys/vm/swappiness").strip()}
-    response = api.expect((201, 422), "POST", api.path("pod"), busybox_pod("pod", securityContext={"sysctls": [sysctl]}))
+    response = api.expect(
+        (201, 422), "POST", api.path("pod"), busybox_pod("pod", securityContext={"sysctls": [sysctl]})
+    )
     if response["kind"] == "Pod":
-        api.wait_list("event", lambda events: {e["reason"] for e in events} & {"FailedCreatePodSandBox", "SysctlForbidden"})
+        api.wait_list(
+            "event", lambda events: {e["reason"] for e in events} & {"FailedCreatePodSandBox", "SysctlForbidden"}
+        )
 
 
 @pytest.mark.full
@@ -361,9 +367,13 @@ def test_deep_directories(server, api):
         wait_equal(lambda: os.listdir(server.data / top), [])
 
 
-def test_local_users(server, api):
+@pytest.mark.isolated
+def test_local_users():
     """CVE-2021-41103, CVE-2024-25621: setuid programs of images and containers are out of other users' reach."""
-    start_pods(api, busybox_pod("pod"))
+    server = Server()
+    server.data.chmod(0o755)  # skiff must keep them out, not the mode of a temporary directory
+    run("ls", server.data, user=12345)
+    start_pods(server.start_node().api, busybox_pod("pod"))
     for pattern in "images/layers/*", "runtime/containers/*/upper", "kubelet/pods/*/containers":
         paths = list(server.data.glob(pattern))
         assert paths and not run("ls", "-d", *paths, user=12345, ok=False).stdout
