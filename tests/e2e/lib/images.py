@@ -204,5 +204,3 @@ class Registry:
     def stop(self):
         self.process.terminate()
         self.process.wait(10)
-
-

@@ -14,7 +14,9 @@ class Plugin:
         """Waits until the plugin has registered."""
         root, self.log = node.data / "kubelet", node.files / f"{kind}.log"
         sandbox.logs.append(self.log)
-        wait_for("the kubelet", (root / ("device-plugins/kubelet.sock" if kind == "device" else "plugins_registry")).exists)
+        wait_for(
+            "the kubelet", (root / ("device-plugins/kubelet.sock" if kind == "device" else "plugins_registry")).exists
+        )
         with open(self.log, "w") as log:
             self.process = subprocess.Popen([*COMMAND, kind, root, *args], stdout=log, stderr=log)
         registration = wait_for("the registration", lambda: self.calls("registered"))[0]

@@ -92,7 +92,9 @@ def test_systemd_runs_as_process_1(server, api):
     sources["/run"] = sources["/run/lock"] = {"emptyDir": {"medium": "Memory"}}
     container = {
         "image": server.load(host_libraries(), units),
-        "volumeMounts": [mounted(path, f"v{i}", readOnly="hostPath" in sources[path]) for i, path in enumerate(sources)],
+        "volumeMounts": [
+            mounted(path, f"v{i}", readOnly="hostPath" in sources[path]) for i, path in enumerate(sources)
+        ],
         "tty": True,
         "securityContext": {"capabilities": {"add": ["SYS_ADMIN"]}, "appArmorProfile": {"type": "Unconfined"}},
     }

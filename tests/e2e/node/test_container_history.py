@@ -19,7 +19,9 @@ def server():
     server = Server(name="node")
     static = server.files / "static"
     static.mkdir()
-    server.flags += server.kubelet_config(staticPodPath=str(static), containerLogMaxSize="100Ki", containerLogMaxFiles=3)
+    server.flags += server.kubelet_config(
+        staticPodPath=str(static), containerLogMaxSize="100Ki", containerLogMaxFiles=3
+    )
     preload(server, BUSYBOX)
     server.start()
     wait_for("the image", lambda: "busybox" in server.skiff("image", "ls", ok=False).stdout)
@@ -49,7 +51,9 @@ def test_history_survives_reboots(server, api, tmp_path):
     (server.files / "static/pod.json").write_text(json.dumps(static))
     containers = [counting("done"), counting("busy", "until test -e /v/end; do sleep 0.2; done")]
     api.create(
-        counting_pod("job", tmp_path, restartPolicy="OnFailure", initContainers=[counting("init")], containers=containers),
+        counting_pod(
+            "job", tmp_path, restartPolicy="OnFailure", initContainers=[counting("init")], containers=containers
+        ),
         counting_pod("once", tmp_path, restartPolicy="Never"),
     )
     wait_container(api, "job", lambda status: status["state"]["terminated"], "done")

@@ -56,7 +56,9 @@ def server(registry):
     for name in "cave", "account":
         write_script(server.files / name, PLUGIN)
     config = server.write("providers.yaml", CONFIG)
-    return server.start("--image-credential-provider-config", config, "--image-credential-provider-bin-dir", server.files)
+    return server.start(
+        "--image-credential-provider-config", config, "--image-credential-provider-bin-dir", server.files
+    )
 
 
 def requests_to(server, plugin):

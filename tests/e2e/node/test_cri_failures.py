@@ -47,7 +47,9 @@ def test_termination_outlasts_an_outage(api, containerd, tmp_path):
     hook = {"lifecycle": {"preStop": {"exec": {"command": ["true"]}}}}
     names = "before", "during"
     for name in names:
-        start_pods(api, pod_with(name, host_path(tmp_path), script.format(name), hook, terminationGracePeriodSeconds=1000))
+        start_pods(
+            api, pod_with(name, host_path(tmp_path), script.format(name), hook, terminationGracePeriodSeconds=1000)
+        )
         wait_for("the signal handler", (tmp_path / name).exists)
     api.delete("pod", "before", wait=False)
     wait_for("SIGTERM", (tmp_path / "before-term").exists)

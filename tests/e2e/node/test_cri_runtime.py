@@ -20,6 +20,7 @@ from pods import EMPTY_DIR, KUBELET, PRIVILEGED, container_id, container_status,
 from pods import pod_with, pull_secret, resize, runtime_class, start_pods, wait_container, wait_evicted, wait_log
 from seccomp_filter import hide_calls_after_linux_5_4
 
+pytestmark = pytest.mark.long
 IMAGE_DISK, CGROUPS = pathlib.Path("/var/lib/containerd"), pathlib.Path("/sys/fs/cgroup")
 PRIVATE = "127.0.0.1:5000/private:1"
 WEB_PROCESS = "/bin/sleep", "100000"
@@ -180,7 +181,9 @@ def test_pod_is_measured(api):
 def test_resize_changes_the_cgroups_of_pod_and_container(api):
     pod = api.get("pod", "web")
     groups = CGROUPS.glob(f"*/skiff*/kubepods/pod{pod['metadata']['uid']}")
-    files = [g / d / f for g in groups for d in ("", container_id(pod)) for f in ("memory.limit_in_bytes", "memory.max")]
+    files = [
+        g / d / f for g in groups for d in ("", container_id(pod)) for f in ("memory.limit_in_bytes", "memory.max")
+    ]
     resize_web(api)
     wait_equal(lambda: [int(file.read_text()) for file in files if file.exists()], [96 << 20] * 2)
 

@@ -44,7 +44,9 @@ def baseline(server):
     server.api.create(pod("first", "Never", {"command": ["true"]}))
     server.api.wait_phase("first", "Succeeded")
     server.api.delete("pod", "first")
-    wait_for("the first pod's end", lambda: not any(n for kind, n in traces_of_pods(server).items() if kind != "mounts"))
+    wait_for(
+        "the first pod's end", lambda: not any(n for kind, n in traces_of_pods(server).items() if kind != "mounts")
+    )
     return traces_of_pods(server)
 
 
@@ -83,7 +85,9 @@ def test_server_is_killed_while_pods_come_and_go(server, api):
     server.kill()
     assert any(map(children_of, server.shims())), "pods do not run without a server"
     server.start()
-    api.wait("pod", "p0", lambda pod: container_status(pod)["state"]["running"] and container_id(pod) != container_id(first))
+    api.wait(
+        "pod", "p0", lambda pod: container_status(pod)["state"]["running"] and container_id(pod) != container_id(first)
+    )
     api.wait_gone("pod", "p1")
 
 

@@ -104,6 +104,7 @@ def test_pod_that_fills_the_disk_is_evicted_and_new_pods_are_rejected(cluster, a
     api.create(pod("next"))
     api.wait("pod", "next", lambda pod: "The node had condition: [DiskPressure]" in pod["status"]["message"])
     api.delete("pod", "hog", "next")
+    wait_equal(lambda: len(os.listdir(cluster["b"].data / "kubelet/pods")), 1)  # the disk is free again
     restart_agent(cluster)  # the condition would stay for five minutes
     api.wait_condition("node", "b", "DiskPressure", "False")
 

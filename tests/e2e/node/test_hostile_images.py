@@ -39,7 +39,11 @@ def test_replaced_null_device_is_refused(server, links, path, script):
 
 @pytest.mark.parametrize(
     "paths",
-    [{"/sys": "/sys", "/proc/meminfo": "/proc/meminfo"}, {"/proc": "/proc"}, {"/host": "/proc", "/host/sys": "/proc/sys"}],
+    [
+        {"/sys": "/sys", "/proc/meminfo": "/proc/meminfo"},
+        {"/proc": "/proc"},
+        {"/host": "/proc", "/host/sys": "/proc/sys"},
+    ],
     ids=",".join,
 )
 def test_usual_host_mounts_keep_the_masks(server, paths):

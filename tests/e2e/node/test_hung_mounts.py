@@ -30,7 +30,9 @@ FS_GROUP = {"securityContext": {"fsGroup": 7}}
 
 def mount_fuse(source, point):
     point.mkdir()
-    daemon = subprocess.Popen(["bindfs", "-f", "--multithreaded", "-o", "attr_timeout=0,entry_timeout=0", source, point])
+    daemon = subprocess.Popen(
+        ["bindfs", "-f", "--multithreaded", "-o", "attr_timeout=0,entry_timeout=0", source, point]
+    )
     wait_for(f"the mount {point}", point.is_mount)
     return daemon
 

@@ -142,6 +142,7 @@ def test_digest_does_not_move_the_tag(server, registry):
     assert server.run_script(name, "cat /f") == "tagged"
 
 
+@pytest.mark.full
 def test_one_layer_is_pulled_concurrently(server, registry):
     shared = layer_of(large=os.urandom(16 << 20))
     for tag in "abcd":

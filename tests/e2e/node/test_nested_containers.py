@@ -90,6 +90,8 @@ def test_failures_in_a_user_namespace_are_reported(server):
 @user_namespaces
 def test_debug_container_joins_a_user_namespace(api):
     start_pods(api, busybox_pod("target", container={"command": ["sleep", "1000"]}, **OWN_USERS))
-    add_ephemeral(api, "target", container("debug", "test -c /proc/keys && cat /proc/1/comm", targetContainerName="box"))
+    add_ephemeral(
+        api, "target", container("debug", "test -c /proc/keys && cat /proc/1/comm", targetContainerName="box")
+    )
     wait_log(api, "target", "sleep\n", container="debug")
     api.delete("pod", "target")

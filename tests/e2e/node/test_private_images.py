@@ -28,7 +28,9 @@ def read(api, image=PRIVATE, policy="IfNotPresent", secret=None, node="a", volum
         container.update(command=["cat", "/v/word"], volumeMounts=[mounted()])
         spec["volumes"] = [{"name": "v", "image": {"reference": volume, "pullPolicy": "IfNotPresent"}}]
     name = api.create(busybox_pod("", container=container, metadata={"generateName": "p"}, **spec))["metadata"]["name"]
-    status = wait_container(api, name, lambda s: "terminated" in s["state"] or s["state"]["waiting"]["reason"] in REFUSALS)
+    status = wait_container(
+        api, name, lambda s: "terminated" in s["state"] or s["state"]["waiting"]["reason"] in REFUSALS
+    )
     result = api.logs(name) if "terminated" in status["state"] else "refused"
     api.delete("pod", name)
     return result

@@ -56,7 +56,9 @@ def requests():
 
 
 def probed(action, kind="readinessProbe"):
-    return busybox_pod("pod", container={kind: {**action, "periodSeconds": 1, "timeoutSeconds": 30, "failureThreshold": 1}})
+    return busybox_pod(
+        "pod", container={kind: {**action, "periodSeconds": 1, "timeoutSeconds": 30, "failureThreshold": 1}}
+    )
 
 
 @pytest.mark.parametrize("name", FAILING)

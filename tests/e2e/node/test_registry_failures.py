@@ -67,7 +67,9 @@ def test_logs_are_found_from_the_first_request_after_a_restart(server):
     for _ in range(3):
         server.stop()
         server.begin()
-        first = wait_for("the kubelet", lambda: kubelet.attempt("GET", "/containerLogs/default/app/box").status, pause=0.001)
+        first = wait_for(
+            "the kubelet", lambda: kubelet.attempt("GET", "/containerLogs/default/app/box").status, pause=0.001
+        )
         assert first == 200
         server.wait_until_ready()
 

@@ -131,7 +131,12 @@ def pull(server, registry):
 def push_for_platform(registry, repository, architecture):
     """Returns the entry for an index."""
     pushed = registry.push(repository, architecture, ["true"], [layer(entry(repository + architecture))])
-    return {"mediaType": MANIFEST, "digest": pushed, "size": 1, "platform": {"os": "linux", "architecture": architecture}}
+    return {
+        "mediaType": MANIFEST,
+        "digest": pushed,
+        "size": 1,
+        "platform": {"os": "linux", "architecture": architecture},
+    }
 
 
 def push_index(registry, repository, tag, *children):
@@ -189,7 +194,10 @@ def test_layers_at_urls(server, registry, gateways):
     config = image_config([content], ["true"])
     registry.push_blob("challenges", config)
     gateways[5444].files = {"/files/layer": content, "/files/other": other}
-    urls = ["ftp://127.0.0.1/layer", *(f"https://127.0.0.1:5444/files/{name}" for name in ("missing", "other", "layer"))]
+    urls = [
+        "ftp://127.0.0.1/layer",
+        *(f"https://127.0.0.1:5444/files/{name}" for name in ("missing", "other", "layer")),
+    ]
     kind = "application/vnd.oci.image.layer.nondistributable.v1.tar"
     for tag, listed in ("wrong", urls[:-1]), ("foreign", urls):
         manifest = {
@@ -206,7 +214,10 @@ def test_layers_at_urls(server, registry, gateways):
 
 def test_pull_falls_back_to_ipv4_if_ipv6_packets_are_dropped(server, pull):
     server.write("hosts", "2001:db8::1 dual.test\n192.0.2.1 dual.test\n")
-    run("nft", "table ip6 broken { chain in { type filter hook input priority 0; ip6 daddr 2001:db8::1 counter drop; }; }")
+    run(
+        "nft",
+        "table ip6 broken { chain in { type filter hook input priority 0; ip6 daddr 2001:db8::1 counter drop; }; }",
+    )
     pull("dual.test", "fallback")
     assert "packets 0 " not in sh("nft list table ip6 broken"), "IPv6 was not tried"
 

@@ -109,7 +109,9 @@ def test_port_forward_survives_a_reset(server, api, web):
 
 def test_endpoints_can_precede_their_service(api, web):
     ports = [{"port": 8000}]
-    api.create(manifest("Endpoints", "early", subsets=[{"addresses": [{"ip": web["status"]["podIP"]}], "ports": ports}]))
+    api.create(
+        manifest("Endpoints", "early", subsets=[{"addresses": [{"ip": web["status"]["podIP"]}], "ports": ports}])
+    )
     api.create_namespace("later")  # the controllers have now received the Endpoints alone
     api.create(manifest("Service", "early", spec={"clusterIP": "10.43.0.99", "ports": ports}))
     wait_for("the Service", lambda: "hello" in sh("curl -sm 2 10.43.0.99:8000 || true"), 30)

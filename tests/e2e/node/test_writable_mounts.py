@@ -92,7 +92,9 @@ def test_large_secrets_leave_room_for_other_pods(server, api):
     def readers(count, secret):
         return [container(f"c{i}", envFrom=[{"secretRef": {"name": secret}}]) for i in range(count)]
 
-    large, source = manifest("Secret", "large", stringData={"key": "x" * 1_000_000}), {"secret": {"secretName": "large"}}
+    large, source = manifest("Secret", "large", stringData={"key": "x" * 1_000_000}), {
+        "secret": {"secretName": "large"}
+    }
     api.create(large, manifest("Secret", "medium", stringData={"key": "x" * 100_000}))
     mounts = {"volumeMounts": [mounted(f"/v{i}", f"v{i}") for i in range(10)]}
     check_refused("greedy", container=mounts, volumes=[{"name": f"v{i}", **source} for i in range(10)])
