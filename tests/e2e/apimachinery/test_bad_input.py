@@ -34,6 +34,7 @@ def api_server():
 def api(api_server):
     yield api_server.api.as_user("admin")
     assert api_server.api.text("/readyz") == "ok"
+    assert api_server.api.get("configmap", "kept")["data"] == {"a": "b"}
 
 
 @pytest.mark.parametrize(
@@ -56,7 +57,6 @@ def test_a_busy_port_is_named(api_server):
 
 def test_the_data_directory_is_locked(api_server, api):
     assert re.search("another|in use|locked", api_server.refused("--https-port", "7443"))
-    assert api.get("configmap", "kept")["data"] == {"a": "b"}
 
 
 @pytest.mark.parametrize("body, status", BODIES.values(), ids=BODIES)

@@ -48,6 +48,7 @@ def test_a_refused_deletion_deletes_nothing(admin, either, collection):
     admin.expect(409, "DELETE", collection + "?labelSelector=a&uid=other")
     uid = admin.expect(200, "GET", collection + "/a")["metadata"]["uid"]
     admin.expect(200, "DELETE", f"{collection}/a?uid={uid}&resourceVersion=&dryRun=All")
+    admin.expect(200, "GET", collection + "/a")
 
 
 def test_a_refused_eviction_or_binding_has_no_effect(admin):

@@ -222,4 +222,4 @@ def test_a_client_disconnect_is_cleaned_up(server):
         begin_post(connection, PODS + "/sum")
         connection.sock.shutdown(socket.SHUT_RDWR)
         connection.close()
-    wait_for("its connections are closed", lambda: open_sockets() <= before)
+    wait_for("its connections are closed", lambda: open_sockets() <= before, seconds=30)

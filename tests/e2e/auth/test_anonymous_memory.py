@@ -1,7 +1,6 @@
 """Clients without valid credentials cannot exhaust memory through the API port, the kubelet port or the ingress proxy,
 and authenticated clients and established WebSockets are served meanwhile.
 Each flood is bounded and stops as soon as the limit is exceeded."""
-import collections
 import contextlib
 import http.client
 import json
@@ -11,6 +10,7 @@ import socket
 import ssl
 import struct
 import time
+from concurrent import futures
 
 import pytest
 
@@ -243,20 +243,24 @@ def test_many_event_streams_stay_open(open_stream):
 
 @pytest.mark.full
 def test_many_clients_can_authenticate_late(server, credentials, keep):
-    """The server closes a connection that is idle for 120 s, and the handshakes can take longer. So a client that has waited
-    for 60 s sends a request without credentials, after which it is still anonymous."""
-    anonymous, waiting = server.api.as_user(), collections.deque()
+    """The server closes a connection that is idle for 120 s, and the handshakes can take longer. So after every 45 s of
+    handshakes, each client sends a request without credentials, after which it is still anonymous."""
+    anonymous, clients = server.api.as_user(), []
 
-    def keep_alive():
-        while time.monotonic() - waiting[0][0] > 60:
-            client = waiting.popleft()[1]
-            assert status_of(client, "GET", "/version") == 200
-            waiting.append((time.monotonic(), client))
+    def request_on_all(headers):
+        for start in range(0, len(clients), 50):  # on a busy machine, single round trips are slow
+            batch = clients[start : start + 50]
+            for client in batch:
+                client.request("GET", "/version", None, headers)
+            for client in batch:
+                response = client.getresponse()
+                assert response.status == 200 and response.read() and not response.will_close
 
-    for _ in range(5000):
-        client = keep(contextlib.closing(anonymous.connect()))
-        client.auto_open = False
-        waiting.append((time.monotonic(), client))
-        keep_alive()
-    while waiting:
-        assert status_of(waiting.popleft()[1], "GET", "/version", None, credentials) == 200
+    refreshed = time.monotonic()
+    with futures.ThreadPoolExecutor(10) as pool:
+        while len(clients) < 5000:
+            if time.monotonic() - refreshed > 45:
+                request_on_all({})
+                refreshed = time.monotonic()
+            clients += [keep(contextlib.closing(one)) for one in pool.map(anonymous.connect, [TIMEOUT] * 50)]
+    request_on_all(credentials)
