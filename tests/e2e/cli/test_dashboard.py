@@ -186,7 +186,7 @@ def browse(packages, tmp_path):
 
     def run_flows(page, *only, **variables):
         env = dict(os.environ, HOME=str(tmp_path), **variables)
-        done = run("node", FLOWS, WEB, chromium, tmp_path, page.link, *only, env=env, timeout=500, ok=False)
+        done = run("node", FLOWS, WEB, chromium, tmp_path, page.link, *only, env=env, timeout=None, ok=False)
         assert done.returncode == 0, done.stdout + done.stderr
 
     return run_flows
@@ -316,7 +316,9 @@ def install_chart(server, shop):
     for text in "first", "second":
         run(tools.helm(), "upgrade", "--install", "promo", chart, "-n", "shop", "--set", f"text={text}", env=env)
     labels = {"labels": {"owner": "helm", "name": "damaged", "version": "1", "status": "failed"}}
-    shop.create(manifest("Secret", "damaged", "v1", labels, type="helm.sh/release.v1", stringData={"release": "nonsense"}))
+    shop.create(
+        manifest("Secret", "damaged", "v1", labels, type="helm.sh/release.v1", stringData={"release": "nonsense"})
+    )
 
 
 @pytest.mark.isolated

@@ -79,15 +79,15 @@ def test_a_tree_makes_the_round_trip(server, tmp_path, outside):
 
 def test_only_plain_files_are_created(copy_archive, tmp_path, outside):
     assert copy_archive(
-            entry(f"d/{outside}/absolute"),
-            entry("d/ü"),
-            entry("d/link", tarfile.SYMTYPE, outside),
-            entry("d/link/canary"),
-            entry("d/hard", tarfile.LNKTYPE, outside / "canary"),
-            entry("d/hard"),
-            entry("d/device", tarfile.CHRTYPE),
-            entry("d/fifo", tarfile.FIFOTYPE),
-            entry("d/dir", tarfile.DIRTYPE),
+        entry(f"d/{outside}/absolute"),
+        entry("d/ü"),
+        entry("d/link", tarfile.SYMTYPE, outside),
+        entry("d/link/canary"),
+        entry("d/hard", tarfile.LNKTYPE, outside / "canary"),
+        entry("d/hard"),
+        entry("d/device", tarfile.CHRTYPE),
+        entry("d/fifo", tarfile.FIFOTYPE),
+        entry("d/dir", tarfile.DIRTYPE),
     )
     assert (tmp_path / "d/ü").read_text() == "evil"
     for path in (tmp_path / "d").rglob("*"):

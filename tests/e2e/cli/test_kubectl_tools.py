@@ -180,12 +180,12 @@ items:
 BOX, MAPS = "/api/v1/namespaces/default/pods/box", "/api/v1/namespaces/default/configmaps"
 EXEC = "/exec?command=true&stdout=true"
 UPGRADE = dict(
-        Connection="Upgrade",
-        Upgrade="websocket",
-        Sec_WebSocket_Key="MDEyMzQ1Njc4OWFiY2RlZg==",
-        Sec_WebSocket_Version="13",
-        Sec_WebSocket_Protocol="v5.channel.k8s.io",
-    )
+    Connection="Upgrade",
+    Upgrade="websocket",
+    Sec_WebSocket_Key="MDEyMzQ1Njc4OWFiY2RlZg==",
+    Sec_WebSocket_Version="13",
+    Sec_WebSocket_Protocol="v5.channel.k8s.io",
+)
 with_both = pytest.mark.parametrize("program", ["ours", pytest.param("real", marks=pytest.mark.full)])
 
 
@@ -350,9 +350,9 @@ def test_an_impossible_watch_fails(program, line):
 
 def test_completion_runs_no_names(server):
     script = (
-            'skiff() { "$0" "$@"; }; source <(skiff completion bash); source <(skiff kubectl completion bash); '
-            'COMP_WORDS=(skiff "$@"); COMP_CWORD=$#; _skiff_kubectl; echo "${COMPREPLY[*]}"'
-        )
+        'skiff() { "$0" "$@"; }; source <(skiff completion bash); source <(skiff kubectl completion bash); '
+        'COMP_WORDS=(skiff "$@"); COMP_CWORD=$#; _skiff_kubectl; echo "${COMPREPLY[*]}"'
+    )
     server.api.create(manifest("Role", "$(>canary)", RBAC + "/v1"))
     for line, expected in {
         "kubectl get role ''": r"\$\(\>canary\)",

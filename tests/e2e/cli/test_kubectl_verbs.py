@@ -217,7 +217,7 @@ config current-context
 frobnicate
 """
 SCRIPTS = {name: lines for name, *lines in map(str.splitlines, COMMANDS.strip().split("\n\n"))}
-DEFAULT_TIER = "get", "patch-and-delete", "pods", "custom-resources"
+DEFAULT_TIER = "patch-and-delete", "pods", "custom-resources"
 
 # Intended differences, with their reasons.
 DIFFERENT = {
@@ -266,7 +266,9 @@ def built_in(server, api):
 
 
 @pytest.mark.parametrize("release", [KUBERNETES, pytest.param("1.30", marks=pytest.mark.full)])
-@pytest.mark.parametrize("script", [s if s in DEFAULT_TIER else pytest.param(s, marks=pytest.mark.full) for s in SCRIPTS])
+@pytest.mark.parametrize(
+    "script", [s if s in DEFAULT_TIER else pytest.param(s, marks=pytest.mark.full) for s in SCRIPTS]
+)
 def test_output_matches_kubectl(server, script, release):
     suffix = f"{script}-{release.replace('.', '-')}"
     programs = {f"real-{suffix}": [tools.kubectl(release)], f"ours-{suffix}": [SKIFF, "kubectl"]}

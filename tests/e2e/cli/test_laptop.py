@@ -253,7 +253,8 @@ def test_pulls_use_the_hosts_logins(user, api, registry):
 
 def test_any_user_writes_to_the_source_folder(user, api):
     source = {"hostPath": {"path": "/src"}}
-    start_pods(api,
+    start_pods(
+        api,
         pod_with_volume("user", "node-2", source, securityContext={"runAsUser": 1000, "runAsGroup": 1000}),
         pod_with_volume("admin", "node-3", source),
     )
@@ -276,7 +277,9 @@ def test_any_user_writes_to_the_source_folder(user, api):
 @pytest.mark.full
 @pytest.mark.isolated
 def test_a_cluster_is_saved_while_a_pod_writes_to_the_source_folder(user, api):
-    start_pods(api, pod_with_volume("busy", "node-2", {"hostPath": {"path": "/src"}}, securityContext={"runAsUser": 1000}))
+    start_pods(
+        api, pod_with_volume("busy", "node-2", {"hostPath": {"path": "/src"}}, securityContext={"runAsUser": 1000})
+    )
     api.sh("busy", "(while :; do busybox dd if=/dev/zero of=/v/busy bs=4k count=99; done) > /dev/null 2>&1 &")
     wait_for("the writer", (user.home / "src/busy").exists)
     for _ in range(3):  # a process that waits for the mount cannot be suspended

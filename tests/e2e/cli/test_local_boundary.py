@@ -10,8 +10,9 @@ import pytest
 
 from common import TIMEOUT, wait_for
 from ingress_fixtures import ingress, serve, service
-from local_clusters import LocalUser, fetch, replace_host_file, request
+from local_clusters import LocalUser, fetch, request
 from manifests import busybox_pod, manifest
+from networks import override_file
 
 UPLOADS = "/v2/shop/blobs/uploads/"
 
@@ -29,7 +30,7 @@ def user():
     server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     server.bind(("127.0.0.1", 53))
     threading.Thread(target=name_server, args=[server], daemon=True).start()
-    replace_host_file("/etc/resolv.conf", "nameserver 127.0.0.1\n")
+    override_file("/etc/resolv.conf", "nameserver 127.0.0.1\n")
     for port in 5432, 6379:
         serve("127.0.0.1", port)
     return LocalUser(12347)
@@ -75,7 +76,9 @@ def test_an_ingress_stays_off_the_loopback_interface(user, api, ports):
     for name, host in ("address", address), ("name", "host.localhost"):
         api.create(*external(name, host, 6379))
         api.create(*external("auth-" + name, "host.skiff.internal", 5432, {"auth-url": f"http://{host}:6379/"}))
-        wait_for(host, lambda: any(f"name={host} " in line and "not allowed" in line for line in user.log().splitlines()))
+        wait_for(
+            host, lambda: any(f"name={host} " in line and "not allowed" in line for line in user.log().splitlines())
+        )
         wait_for("errors", lambda: [fetch(ports["ingress"], Host=n) for n in (name, "auth-" + name)] == [503, 500])
 
 
@@ -84,7 +87,10 @@ def test_the_registry_accepts_root(ports):
     assert request(ports["registry"], "/v2/", Sec_Fetch_Site="none").status == 200
 
 
-@pytest.mark.parametrize("name, value", [("Origin", "https://evil.example"), ("Origin", "null"), ("Sec-Fetch-Site", "cross-site"), ("Via", "1.1 proxy")])
+@pytest.mark.parametrize(
+    "name, value",
+    [("Origin", "https://evil.example"), ("Origin", "null"), ("Sec-Fetch-Site", "cross-site"), ("Via", "1.1 proxy")],
+)
 def test_the_registry_refuses_browsers_and_relays(ports, name, value):
     assert request(ports["registry"], UPLOADS, "POST", **{name: value}).status == 403
     assert request(ports["registry"], "/v2/", **{name: value}).status == 403

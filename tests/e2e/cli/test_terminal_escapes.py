@@ -59,7 +59,9 @@ def objects(server):
     os.environ["KUBECONFIG"] = str(server.kubeconfig)
     text = {"env": [{"name": "TEXT", "value": HOSTILE}]}
     server.api.create(
-        busybox_pod("running", 'echo "$TEXT"; sleep 1000', text, {"annotations": {"hostile": HOSTILE, "common": COMMON}}),
+        busybox_pod(
+            "running", 'echo "$TEXT"; sleep 1000', text, {"annotations": {"hostile": HOSTILE, "common": COMMON}}
+        ),
         busybox_pod("failing", 'echo "$TEXT" > /dev/termination-log; exit 1', text),
         busybox_pod("image", container={"image": HOSTILE}),
         event("hostile", HOSTILE),
@@ -104,18 +106,23 @@ def test_kubectl_aligns_escaped_columns_alike():
 
 @pytest.mark.parametrize("line", ["get event common", "describe pod running", "events --for pod/common"])
 def test_kubectl_escapes_alike(line):
-    ours, theirs = (re.findall(r"canary\^\[\[.*", text) for text in (piped("kubectl " + line), piped(line, tools.kubectl())))
+    ours, theirs = (
+        re.findall(r"canary\^\[\[.*", text) for text in (piped("kubectl " + line), piped(line, tools.kubectl()))
+    )
     assert ours and set(ours) == set(theirs)
 
 
-@pytest.mark.parametrize("line", [
+@pytest.mark.parametrize(
+    "line",
+    [
         "get pod running -o jsonpath={.metadata.annotations.hostile}",
         "get pod running -o go-template={{.metadata.annotations.hostile}}",
         "get event hostile -o json",
         "get event common -o yaml",
         "get roles -o name",
         "get --raw /api/v1/namespaces/default/events/hostile",
-])
+    ],
+)
 def test_data_is_escaped_only_on_a_terminal(line):
     assert piped("kubectl " + line) == piped(line, tools.kubectl())
     text = on_a_terminal("kubectl " + line)

@@ -20,49 +20,49 @@ from nodes import Server
 pytestmark = pytest.mark.long
 WEB = ROOT / "configs/examples/web.yaml"
 UNUSABLE = [
-        "down other missing",
-        "down other --all",
-        "ls other",
-        "up other extra",
-        "up other --nodes 0",
-        "up other --port 7000",
-        "up other --address 127.0.0.2",
-        "up other --sim-nodes 1",
-        "up other -- --disable dns",
-        "version extra",
-        "up other --publish 8000:80",
-        "up other --mounts /srv",
-        "up other --labels node-3:a=b",
-        "up new -- --data-dir /x",
-        "up new -- --nonsense",
-        "up new --manifests missing",
-        "up new --mounts missing",
-        "up new --address nowhere",
-        "up new --publish 80:x",
-        "up new --allow-host-ports x",
-        "up new -f missing",
-        "up new --labels node-1:a?=b",
-        "image rm x -o json",
-        "user rm jane -o json",
-        "snapshot save -o json",
-        "history -n default --cluster missing",
-        "ls -o xml",
-        "start other default",
-        "status missing",
-        "status other --context skiff",
-        "status --context missing",
-        "stop --context work",
-        "image ls --context work",
-        "image ls --name x",
-        "check --context work",
-        "support --cluster missing",
-        "kubectl version extra",
-        "kubectl config view extra",
-        "kubectl config get-contexts missing",
-        "kubectl get nodes -- missing",
-        f"kubectl apply -f {WEB} extra",
-        f"kubectl delete -f {WEB} pod/extra",
-        f"kubectl label -f {WEB} pod/extra a=b",
+    "down other missing",
+    "down other --all",
+    "ls other",
+    "up other extra",
+    "up other --nodes 0",
+    "up other --port 7000",
+    "up other --address 127.0.0.2",
+    "up other --sim-nodes 1",
+    "up other -- --disable dns",
+    "version extra",
+    "up other --publish 8000:80",
+    "up other --mounts /srv",
+    "up other --labels node-3:a=b",
+    "up new -- --data-dir /x",
+    "up new -- --nonsense",
+    "up new --manifests missing",
+    "up new --mounts missing",
+    "up new --address nowhere",
+    "up new --publish 80:x",
+    "up new --allow-host-ports x",
+    "up new -f missing",
+    "up new --labels node-1:a?=b",
+    "image rm x -o json",
+    "user rm jane -o json",
+    "snapshot save -o json",
+    "history -n default --cluster missing",
+    "ls -o xml",
+    "start other default",
+    "status missing",
+    "status other --context skiff",
+    "status --context missing",
+    "stop --context work",
+    "image ls --context work",
+    "image ls --name x",
+    "check --context work",
+    "support --cluster missing",
+    "kubectl version extra",
+    "kubectl config view extra",
+    "kubectl config get-contexts missing",
+    "kubectl get nodes -- missing",
+    f"kubectl apply -f {WEB} extra",
+    f"kubectl delete -f {WEB} pod/extra",
+    f"kubectl label -f {WEB} pod/extra a=b",
 ]
 
 
@@ -163,7 +163,10 @@ def test_moved_ports_are_shown(user, api):
     wait_for("the ports to close", lambda: "moved" not in user.skiff("status").stdout)
 
 
-@pytest.mark.parametrize("line, key, count", [("why POD", "nodes", 2),
+@pytest.mark.parametrize(
+    "line, key, count",
+    [
+        ("why POD", "nodes", 2),
         ("check", "checks", 5),
         ("check network", "checks", 2),
         ("check security", "checks", 5),
@@ -174,7 +177,8 @@ def test_moved_ports_are_shown(user, api):
         ("encryption status", "rootKeys", 1),
         ("image ls", "items", 1),
         ("status", "servers", 1),
-])
+    ],
+)
 def test_a_report_can_be_json(user, api, line, key, count):
     line = line.replace("POD", api.names("pod", labelSelector="app=web")[0])
     done = user.skiff(line + " -o json", ok=not line.startswith("check"))
@@ -208,7 +212,9 @@ def test_the_builtin_kubectl_agrees_with_kubectl(user, api):
     assert user.skiff("kubectl diff -f map.yaml").stdout == ""
     user.kubectl("create ingress web --rule=a.localhost/*=web:80,tls=secret --rule=/old=absent:http")
     api.wait("ingress", "web", lambda ingress: "127.0.0.1" in str(ingress["status"]))
-    assert user.skiff("kubectl describe ingress web").stdout.split() == user.kubectl("describe ingress web").stdout.split()
+    assert (
+        user.skiff("kubectl describe ingress web").stdout.split() == user.kubectl("describe ingress web").stdout.split()
+    )
 
 
 def test_a_crashed_server_is_restarted(user, api):
@@ -259,7 +265,10 @@ def test_commands_follow_the_current_context_and_down_leaves_nothing(user):
     for command in "pause", "resume", "down":
         assert "name one of: default other" in user.refused(command)
     # Here the context is called "skiff", like that of the cluster "default".
-    assert '"other"' in user.run("env", f"KUBECONFIG={user.clusters}/other/node-1/kubeconfig", user.binary, "resume").stdout
+    assert (
+        '"other"'
+        in user.run("env", f"KUBECONFIG={user.clusters}/other/node-1/kubeconfig", user.binary, "resume").stdout
+    )
     user.kubectl("config use-context skiff-other")
     for command in "pause", "resume", "down --context skiff-other":
         assert '"other"' in user.skiff(command).stdout

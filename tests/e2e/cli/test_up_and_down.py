@@ -158,7 +158,15 @@ def test_a_node_with_data_is_kept(user):
     assert "[y/N]" in answer(user, "up precious --nodes 1", "\n")[1], "a volume without data keeps the node"
 
 
-@pytest.mark.parametrize("line, target, redirected", [("up precious --nodes 1", "node-2", False), ("down precious", '"precious"', False), ("down --all", '"precious"', False), ("down precious", "", True)])
+@pytest.mark.parametrize(
+    "line, target, redirected",
+    [
+        ("up precious --nodes 1", "node-2", False),
+        ("down precious", '"precious"', False),
+        ("down --all", '"precious"', False),
+        ("down precious", "", True),
+    ],
+)
 def test_a_terminal_is_asked(user, line, target, redirected):
     user.skiff("up precious --nodes 2")
     code, output = answer(user, line, "\n", redirected)

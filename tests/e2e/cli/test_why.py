@@ -10,23 +10,23 @@ from common import SKIFF, run, wait_for
 from manifests import busybox_pod, manifest
 
 CAUSES = {
-        "deployment/crash": "exited with code 7",
-        "svc/crash": "exited with code 7",
-        "ingress/crash": "exited with code 7",
-        "namespace/default": "exited with code 7",
-        "deployment/no-account": 'serviceaccount "absent" not found',
-        "deployment/no-volume": "pvc default/data has no volume",
-        "pvc/data": '"absent" not found',
-        "job/job": "exited with code 9",
-        "service/typo": "none that runs has the labels app=god",
-        "service/port": "has the target port http",
-        "service/number": "has the target port 8080, but its pods declare only 80",
-        "validatingwebhookconfiguration/crash": "exited with code 7",
-        "mutatingwebhookconfiguration/absent": "calls the Service default/absent, which does not exist",
-        "ingress/tls": "names the TLS Secret absent, which does not exist",
-        "ingress/nowhere": "the Service absent, which does not exist",
-        "ingress/class": "no controller serves its class absent",
-        "ingress/port": "has no port 81",
+    "deployment/crash": "exited with code 7",
+    "svc/crash": "exited with code 7",
+    "ingress/crash": "exited with code 7",
+    "namespace/default": "exited with code 7",
+    "deployment/no-account": 'serviceaccount "absent" not found',
+    "deployment/no-volume": "pvc default/data has no volume",
+    "pvc/data": '"absent" not found',
+    "job/job": "exited with code 9",
+    "service/typo": "none that runs has the labels app=god",
+    "service/port": "has the target port http",
+    "service/number": "has the target port 8080, but its pods declare only 80",
+    "validatingwebhookconfiguration/crash": "exited with code 7",
+    "mutatingwebhookconfiguration/absent": "calls the Service default/absent, which does not exist",
+    "ingress/tls": "names the TLS Secret absent, which does not exist",
+    "ingress/nowhere": "the Service absent, which does not exist",
+    "ingress/class": "no controller serves its class absent",
+    "ingress/port": "has no port 81",
 }
 GIANT = busybox_pod("giant", container={"resources": {"requests": {"cpu": "500"}}})
 
@@ -130,7 +130,9 @@ def test_the_output_can_be_json(server):
     assert json.loads(done.stdout + done.stderr) == {"healthy": True, "warnings": []}
 
 
-@pytest.mark.parametrize("args, error", [("pod/absent", "not found"), ("nonsense/x", "resource type"), ("pod/a pod/b", "one object")])
+@pytest.mark.parametrize(
+    "args, error", [("pod/absent", "not found"), ("nonsense/x", "resource type"), ("pod/a pod/b", "one object")]
+)
 def test_wrong_arguments_are_refused(server, args, error):
     assert error in server.skiff("why", *args.split(), ok=False).stderr
 

@@ -153,7 +153,9 @@ def test_the_cluster_is_as_its_file_says(api):
 
 def test_nodes_have_their_own_files(api):
     api.sh("node-1", "echo > /private/canary && echo > /log/canary && echo written > /home/canary")
-    output = api.sh("node-2", "exec 2>&1; ls /private /log; cat /home/canary /shared/note; echo > /shared/note", ok=False)
+    output = api.sh(
+        "node-2", "exec 2>&1; ls /private /log; cat /home/canary /shared/note; echo > /shared/note", ok=False
+    )
     assert "canary" not in output and "written\nshared" in output and "Read-only" in output
     assert not os.path.exists("/mnt/private") and not os.path.exists("/var/log/canary")
 
@@ -193,7 +195,9 @@ def test_tcp_ports_open_on_the_host(dev, api):
     )
     (ip,) = addresses(api.wait("service", "web", addresses))
     moved = dev.port("shop", "store/direct:81")
-    wait_for("the Service to show its port", lambda: f"127.0.0.1:{moved}" in dev.kubectl("get service/direct").stdout.split())
+    wait_for(
+        "the Service to show its port", lambda: f"127.0.0.1:{moved}" in dev.kubectl("get service/direct").stdout.split()
+    )
     for address, port in ("127.0.0.1", 7001), (ip, 7003), (ip, 7005), ("127.0.0.1", moved):
         wait_for(f"port {port}", lambda: fetch(port, address=address) == "busybox says hello")
     api.delete("pod", "web")
@@ -296,16 +300,17 @@ def test_commands_find_the_current_cluster(dev, api):
 @pytest.mark.parametrize("selection", ["--context skiff-shop", "--cluster shop"])
 def test_commands_take_another_cluster_than_the_current_one(dev, api, selection):
     api.create(deployment("idle", replicas=0))
+    api.patch("deployment", "idle", {"spec": {"minReadySeconds": 1}})  # a change to undo
     dev.skiff("kubectl config use-context work")
     for command in (
-            "status",
-            "image ls",
-            "user ls",
-            "encryption status",
-            "snapshot ls",
-            "check network",
-            "why node-2 -n store",
-            "history -n store",
+        "status",
+        "image ls",
+        "user ls",
+        "encryption status",
+        "snapshot ls",
+        "check network",
+        "why node-2 -n store",
+        "history -n store",
         "undo deployment/idle -n store --dry-run",
     ):
         done = dev.skiff(f"{command} {selection}", ok=command != "check network")
@@ -315,17 +320,23 @@ def test_commands_take_another_cluster_than_the_current_one(dev, api, selection)
     api.delete("deployment", "idle")
 
 
-@pytest.mark.parametrize("shell, args, wanted", [
+@pytest.mark.parametrize(
+    "shell, args, wanted",
+    [
         ("bash", "st", "start"),
         ("bash", "up --allow", "--allow-host-ports"),
         ("bash", "down s", "shop"),
         ("bash", "image lo", "load"),
         ("bash", "status --context sk", "skiff-shop"),
         ("zsh", "down s", "shop"),
-])
+    ],
+)
 def test_the_shell_completes(dev, api, shell, args, wanted):
     setup = f"source <(./skiff completion {shell}); COMP_WORDS=(./skiff {args}); COMP_CWORD={len(args.split())}"
-    scripts = {"bash": setup + '; _skiff; echo "${COMPREPLY[@]}"', "zsh": f"autoload -U compinit; compinit -u; {setup}; compgen -F _skiff"}
+    scripts = {
+        "bash": setup + '; _skiff; echo "${COMPREPLY[@]}"',
+        "zsh": f"autoload -U compinit; compinit -u; {setup}; compgen -F _skiff",
+    }
     assert wanted in dev.run(shell, "-c", scripts[shell]).stdout.split()
 
 
@@ -383,7 +394,9 @@ def remove_and_add_a_node(dev, api):
 
 def check_orders_are_kept(dev):
     wait_for_version("version-3")
-    wait_for("the volume's data", lambda: dev.kubectl("exec deploy/shop -- cat /data/orders", ok=False).stdout == "order\n")
+    wait_for(
+        "the volume's data", lambda: dev.kubectl("exec deploy/shop -- cat /data/orders", ok=False).stdout == "order\n"
+    )
 
 
 def delete_the_namespace_and_undo(dev, api):

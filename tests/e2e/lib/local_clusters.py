@@ -15,6 +15,7 @@ import tools
 from api import Api
 from common import SKIFF, run, text_of, wait_for
 from manifests import BUSYBOX
+from networks import override_file
 
 THEIRS = """
 apiVersion: v1
@@ -51,7 +52,7 @@ class LocalUser:
                 ("/etc/subuid", f"{subuid}:65536"),
                 ("/etc/subgid", f"{subgid or subuid}:65536"),
             ):
-                replace_host_file(path, f"{text_of(path)}user{uid}:{line}\n")
+                override_file(path, f"{text_of(path)}user{uid}:{line}\n")
 
     def write(self, name, text, mode=0o644):
         """Writes a file in the home directory, and returns its path."""
@@ -121,14 +122,6 @@ class LocalUser:
         images.docker_archive(archive, name, command, layers=[images.busybox_rootfs(), *layers], **settings)
         self.skiff("image import", archive)
         return name
-
-
-def replace_host_file(path, text):
-    """Only the sandbox sees the change."""
-    file = sandbox.directory() / "file"
-    file.write_text(text)
-    file.chmod(0o644)
-    sandbox.call("mount", file, path, None, sandbox.MS_BIND, None)
 
 
 def request(port, path="/", method="GET", body=None, address="127.0.0.1", **headers):

@@ -5,7 +5,6 @@ import hashlib
 import json
 import os
 import pathlib
-import re
 import tempfile
 
 import sandbox
@@ -53,13 +52,6 @@ def _create_cgroup(controllers, parent):
     sandbox.remove_cgroup_later(f"{parent}/{sandbox.name}".lstrip("/"))
     group.mkdir()
     return group
-
-
-class Cpuset:
-    """A cpuset cgroup for this process. Kubelet and containerd need that controller, which PrivateHost leaves out in cgroup v1."""
-
-    def __init__(self):
-        self.own = re.search(r"^\d+:cpuset:(.*)", pathlib.Path("/proc/self/cgroup").read_text(), re.M)
 
 
 @functools.cache

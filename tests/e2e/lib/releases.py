@@ -10,7 +10,9 @@ from common import ROOT, run
 def make(binary, directory, *flags, ok=True, **environment):
     """Runs packaging/make.py."""
     environment = {"SOURCE_DATE_EPOCH": "1700000000", "SKIFF_GZIP_LEVEL": "1", **os.environ, **environment}
-    return run(sys.executable, ROOT / "packaging/make.py", binary, directory, *flags, env=environment, ok=ok, timeout=None)
+    return run(
+        sys.executable, ROOT / "packaging/make.py", binary, directory, *flags, env=environment, ok=ok, timeout=None
+    )
 
 
 def package(binary, directory):

@@ -128,10 +128,19 @@ def carry_out(machines, api, controller):
         if plans.wait("plan", plan)["spec"]["version"] != version:
             first.shell(from_guide("patch plan").replace(SERVERS, plan).replace("0.1.1", version))
         selector = f"upgrade.cattle.io/plan={plan},upgrade.cattle.io/version={version}"
-        plans.wait_list("job", lambda jobs: any(j["status"].get("conditions") for j in jobs), seconds=600, labelSelector=selector)
+        plans.wait_list(
+            "job", lambda jobs: any(j["status"].get("conditions") for j in jobs), seconds=600, labelSelector=selector
+        )
         wanted = version, "JobFailed" if fails else "Complete"
-        plans.wait("plan", plan, lambda p: (p["status"]["latestVersion"], condition(p, "Complete")["reason"]) == wanted, seconds=600)
-        return fails and wait_for("the log", lambda: first.shell(f"kubectl -n system-upgrade logs -l {selector} || true"))
+        plans.wait(
+            "plan",
+            plan,
+            lambda p: (p["status"]["latestVersion"], condition(p, "Complete")["reason"]) == wanted,
+            seconds=600,
+        )
+        return fails and wait_for(
+            "the log", lambda: first.shell(f"kubectl -n system-upgrade logs -l {selector} || true")
+        )
 
     return with_controller if controller else with_pods
 

@@ -1,19 +1,23 @@
 """The release binary has the exploit mitigations that docs/security.md claims, and loads no library of the host."""
 import json
 import pathlib
+import platform
 import re
 
 import pytest
 
 from common import SKIFF, run, text_of
-from local_clusters import LocalUser, replace_host_file
+from local_clusters import LocalUser
+from networks import override_file
 
 pytestmark = pytest.mark.release_build
 FLAGS = {
     "-fPIE",
     "-fstack-protector-strong",
     "-fstack-clash-protection",
-    "-D_FORTIFY_SOURCE=2",
+    "-D_FORTIFY_SOURCE=3",
+    "-ftrivial-auto-var-init=zero",
+    "-fcf-protection=full" if platform.machine() == "x86_64" else "-mbranch-protection=standard",
     "-D_GLIBCXX_ASSERTIONS",
 }
 CANARY = """
@@ -49,7 +53,9 @@ def test_all_code_is_compiled_with_checks():
 
 
 # The linker drops unused functions, so the last two exist only if the C library's calls are redirected to them.
-@pytest.mark.parametrize("function", ["__glibcxx_assert_fail", "__memcpy_chk", "__wrap_dlopen", "__wrap___libc_dlopen_mode"])
+@pytest.mark.parametrize(
+    "function", ["__glibcxx_assert_fail", "__memcpy_chk", "__wrap_dlopen", "__wrap___libc_dlopen_mode"]
+)
 def test_a_protective_function_is_linked(symbols, function):
     assert any(function in name for name in symbols)
 
@@ -71,13 +77,14 @@ def test_no_host_library_is_loaded():
     loaded, library = user.write("loaded", "", 0o666), user.home / "libnss_canary.so.2"
     run("gcc", "-shared", "-fPIC", "-x", "c", "-", "-o", library, input=CANARY % loaded)
     databases = "passwd", "group", "hosts", "services"
-    replace_host_file("/etc/nsswitch.conf", "".join(f"{name}: canary files\n" for name in databases))
-    replace_host_file("/etc/ssl/openssl.cnf",
-            f"openssl_conf=a\n[a]\nproviders=b\nalg_section=d\n[b]\nc=c\n[c]\nmodule={library}\nactivate=1\n"
-            "[d]\ndefault_properties=fips=yes\n"
-        )
+    override_file("/etc/nsswitch.conf", "".join(f"{name}: canary files\n" for name in databases))
+    override_file(
+        "/etc/ssl/openssl.cnf",
+        f"openssl_conf=a\n[a]\nproviders=b\nalg_section=d\n[b]\nc=c\n[c]\nmodule={library}\nactivate=1\n"
+        "[d]\ndefault_properties=fips=yes\n",
+    )
     for path in "/etc/subuid", "/etc/subgid":  # newuidmap refuses these, because the user has no name
-        replace_host_file(path, "23456:300000:65536\n")
+        override_file(path, "23456:300000:65536\n")
 
     user.run("getent", "passwd", "23456", ok=False)
     assert "/getent" in text_of(loaded), "an ordinary program does not load the module, so this test proves nothing"

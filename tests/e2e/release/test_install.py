@@ -58,7 +58,9 @@ def twice_at_once(*command):
 
 def killed_at(call, *command, number=1):
     """Runs a command until it makes a system call for the `number`-th time."""
-    return run("strace", "-o", "/dev/null", f"--trace={call}", f"--inject={call}:signal=KILL:when={number}", *command, ok=False)
+    return run(
+        "strace", "-o", "/dev/null", f"--trace={call}", f"--inject={call}:signal=KILL:when={number}", *command, ok=False
+    )
 
 
 def settings():

@@ -105,7 +105,14 @@ def test_a_pod_outlives_the_upgrades_and_rollbacks_of_both_installers(machine):
     machine.shell(f"{DPKG} -i release/*.deb; test ! -e pid; systemctl restart skiff")
     wait_for("the server", lambda: "created" in machine.shell(f"{KUBECTL} run web --image=skiff/demo || true"))
     before = running_container(machine)
-    for step in (upgrade_the_package, install_a_broken_package, kill_its_installer_and_restart, repair_and_replace_the_package, upgrade_with_the_script, install_a_broken_release_with_the_script):
+    for step in (
+        upgrade_the_package,
+        install_a_broken_package,
+        kill_its_installer_and_restart,
+        repair_and_replace_the_package,
+        upgrade_with_the_script,
+        install_a_broken_release_with_the_script,
+    ):
         step(machine)
         assert running_container(machine) == before, step.__name__
     machine.shell("skiff uninstall --yes")

@@ -52,7 +52,8 @@ def test_the_install_script_verifies_the_binary(release, tmp_path):
     def refuses(message, *flags):
         done = install(*flags)
         assert done.returncode == 1 and message in done.stderr, f"expected {message}: {done.stderr}"
-        assert [path.name for path in target.iterdir()] == ["skiff"] and (target / "skiff").read_bytes() == installed, "something was changed"
+        assert [path.name for path in target.iterdir()] == ["skiff"]
+        assert (target / "skiff").read_bytes() == installed
 
     installs("--unsigned")
     installed = (target / "skiff").read_bytes()
