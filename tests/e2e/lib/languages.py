@@ -92,5 +92,5 @@ def java(client):
             goal = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
             run("mvn", *options, goal, cwd=home, timeout=None)
             shutil.copy(sources / "pom.xml", home / "installed.xml")
-        run("javac", "-proc:none", "-cp", classes, "-d", home, sources / "Main.java")
+        run("javac", "-proc:none", "-cp", classes, "-d", home, sources / "Main.java", timeout=None)
     return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classes, "Main"]
