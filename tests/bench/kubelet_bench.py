@@ -106,6 +106,7 @@ def forwarded():
     command = tools.kubectl(), "--kubeconfig", a.kubeconfig, "port-forward", "box", ":8000"
     with a.network.entered():
         forward = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+        sandbox.cleanup.callback(forward.terminate)
         port = re.search(r"127.0.0.1:(\d+)", forward.stdout.readline())[1]
         return speed(f"http://{address}:8000/big"), speed(f"http://127.0.0.1:{port}/big")
 
