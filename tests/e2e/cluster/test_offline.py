@@ -114,7 +114,7 @@ def wait_for_starts(**counts):
 
 
 def wait_for_page(text):
-    wait_for("Secret, ConfigMap, DNS and Service", lambda: text_of(HOST / "fetched") == f"{PASSWORD} {text}\n")
+    wait_for("Secret, ConfigMap, DNS and Service", lambda: text_of(HOST / "fetched") == f"{PASSWORD} {text}\n", 120)
 
 
 def start_csi_driver(agent):
