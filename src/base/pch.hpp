@@ -24,7 +24,6 @@ extern template class std::basic_string<char>;
 #include <boost/asio/this_coro.hpp>
 #include <boost/asio/thread_pool.hpp>
 #include <boost/asio/use_awaitable.hpp>
-#include <boost/system/result.hpp>
 #include <charconv>
 #include <chrono>
 #include <coroutine>

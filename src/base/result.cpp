@@ -12,9 +12,37 @@
 
 namespace skiff {
 
-void throw_exception_from_error(const Error& error, const boost::source_location& at) {
-  throw std::logic_error("value() of a failed Result: " + error.message + " (" + at.file_name() +
-                         ":" + std::to_string(at.line()) + ")");
+const Error ResultBase::kEmpty;
+
+ResultBase::ResultBase(const Error& error) : error_(new Error(error)) {}
+ResultBase::ResultBase(Error&& error) : error_(new Error(std::move(error))) {}
+ResultBase::ResultBase(const ResultBase& other)
+    : error_(other.error_ ? new Error(*other.error_) : nullptr) {}
+
+ResultBase& ResultBase::operator=(const ResultBase& other) {
+  if (this != &other) *this = ResultBase(other);
+  return *this;
+}
+
+ResultBase& ResultBase::operator=(ResultBase&& other) noexcept {
+  ResultBase taken(std::move(other));
+  std::swap(error_, taken.error_);
+  return *this;
+}
+
+void ResultBase::release(const Error* error) noexcept {
+  if (error != &kEmpty) delete error;
+}
+
+const Error& ResultBase::error() const& noexcept { return error_ ? *error_ : kEmpty; }
+Error ResultBase::error() const&& { return error(); }
+
+void ResultBase::ensure_value(const char* file, int line) const {
+  if (error_) ensure_failed(("value() of a failed Result: " + error_->message).c_str(), file, line);
+}
+
+void ResultBase::abort_without_value() const noexcept {
+  assertion_failed("has_value()", "a failed Result was dereferenced", __FILE__, __LINE__);
 }
 
 std::string_view name_of(Code code) noexcept {

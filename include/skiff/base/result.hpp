@@ -5,11 +5,12 @@
 // optional structured details. Exceptions are reserved for cancellation and broken invariants.
 #pragma once
 
-#include <boost/system/result.hpp>
 #include <cstdint>
 #include <memory>
 #include <string>
 #include <string_view>
+#include <type_traits>
+#include <utility>
 #include <vector>
 
 namespace skiff {
@@ -78,15 +79,134 @@ struct Error {
   ErrorReason reason = ErrorReason();                     // may be unspecified
 };
 
-// Found by argument-dependent lookup when value() is called on a failed Result: a broken invariant.
-[[noreturn]] void throw_exception_from_error(const Error& error, const boost::source_location& at);
-
-// A class rather than an alias, to carry the attribute. GCC 12 does not apply it to the value of a
-// co_await expression; ./dev lint does. Discard a result with `(void)` and a reason.
-template <class T = void>
-class [[nodiscard]] Result : public boost::system::result<T, Error> {
+// The part of a Result that does not depend on its value. All code that copies or destroys the
+// Error is out of line, because nearly every function has such paths (decision 23).
+class ResultBase {
  public:
-  using boost::system::result<T, Error>::result;
+  bool has_value() const noexcept { return error_ == nullptr; }
+  bool has_error() const noexcept { return error_ != nullptr; }
+  explicit operator bool() const noexcept { return error_ == nullptr; }
+  // An empty Error if there is none.
+  const Error& error() const& noexcept;
+  Error error() const&&;
+
+ protected:
+  ResultBase() noexcept = default;
+  explicit ResultBase(const Error& error);
+  explicit ResultBase(Error&& error);
+  ResultBase(const ResultBase& other);
+  // A failed Result remains failed after a move, with an empty Error.
+  ResultBase(ResultBase&& other) noexcept : error_(other.error_) {
+    if (error_) other.error_ = &kEmpty;
+  }
+  ResultBase& operator=(const ResultBase& other);
+  ResultBase& operator=(ResultBase&& other) noexcept;
+  ~ResultBase() {
+    if (error_) release(error_);
+  }
+
+  void assert_value() const noexcept {
+    if (error_) abort_without_value();
+  }
+  void ensure_value(const char* file, int line) const;
+
+ private:
+  static void release(const Error* error) noexcept;
+  [[noreturn]] void abort_without_value() const noexcept;
+
+  static const Error kEmpty;
+  const Error* error_ = nullptr;  // owned, unless it is kEmpty
+};
+
+// A subset of std::expected<T, Error>. On a failed Result, `*` and `->` abort, and value() throws
+// std::logic_error. Discard a Result with `(void)` and a reason.
+template <class T = void>
+class [[nodiscard]] Result : public ResultBase {
+ public:
+  using value_type = T;
+
+  // clang-format off
+  Result() requires std::is_default_constructible_v<T> : value_() {}
+  Result(const Error& error) : ResultBase(error) {}        // NOLINT
+  Result(Error&& error) : ResultBase(std::move(error)) {}  // NOLINT
+
+  template <class U = T>
+    requires(!std::is_base_of_v<ResultBase, std::remove_cvref_t<U>> &&
+             !std::is_same_v<Error, std::remove_cvref_t<U>> && std::is_constructible_v<T, U>)
+  explicit(!std::is_convertible_v<U, T>) Result(U&& value) : value_(std::forward<U>(value)) {}
+
+  template <class U>
+    requires(!std::is_same_v<U, T> && std::is_convertible_v<U, T>)
+  Result(Result<U> other) : ResultBase(std::move(other)) {  // NOLINT
+    if (has_value()) ::new (storage()) T(std::move(*other));  // NOLINT: only the base was moved
+  }
+  Result(const Result& other) requires std::is_copy_constructible_v<T> : ResultBase(other) {
+    if (has_value()) ::new (storage()) T(other.value_);
+  }
+  // clang-format on
+  Result(Result&& other) noexcept(std::is_nothrow_move_constructible_v<T>)
+      : ResultBase(static_cast<ResultBase&&>(other)) {
+    if (has_value()) ::new (storage()) T(std::move(other.value_));
+  }
+  Result& operator=(Result other) {
+    if (has_value() && other.has_value()) {
+      value_ = std::move(other.value_);
+    } else if (other.has_value()) {
+      ::new (storage()) T(std::move(other.value_));
+    } else if (has_value()) {
+      value_.~T();
+    }
+    ResultBase::operator=(std::move(other));
+    return *this;
+  }
+  ~Result() {
+    if (has_value()) value_.~T();
+  }
+
+  T& operator*() & noexcept {
+    assert_value();
+    return value_;
+  }
+  const T& operator*() const& noexcept {
+    assert_value();
+    return value_;
+  }
+  T operator*() && { return std::move(**this); }
+  T* operator->() noexcept { return &**this; }
+  const T* operator->() const noexcept { return &**this; }
+
+  T& value(const char* file = __builtin_FILE(), int line = __builtin_LINE()) & {
+    ensure_value(file, line);
+    return value_;
+  }
+  const T& value(const char* file = __builtin_FILE(), int line = __builtin_LINE()) const& {
+    ensure_value(file, line);
+    return value_;
+  }
+  T value(const char* file = __builtin_FILE(), int line = __builtin_LINE()) && {
+    return std::move(value(file, line));
+  }
+
+ private:
+  void* storage() noexcept { return &value_; }
+
+  union {
+    std::remove_const_t<T> value_;
+  };
+};
+
+template <>
+class [[nodiscard]] Result<void> : public ResultBase {
+ public:
+  using value_type = void;
+
+  Result() noexcept = default;
+  Result(const Error& error) : ResultBase(error) {}        // NOLINT
+  Result(Error&& error) : ResultBase(std::move(error)) {}  // NOLINT
+
+  void value(const char* file = __builtin_FILE(), int line = __builtin_LINE()) const {
+    ensure_value(file, line);
+  }
 };
 
 // Errors with the most common codes and no details.
