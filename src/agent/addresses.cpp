@@ -124,8 +124,7 @@ Task<bool> any_server_answers(Env env, std::vector<std::string> urls,
     for (const IpAddress& server : servers)
       request.probes.push_back({Probe::Kind::tls, server, url->port});
   }
-  auto sending = send_probes(env, std::move(request));
-  const std::vector<ProbeResult> results = co_await std::move(sending);
+  const std::vector<ProbeResult> results = co_await send_probes(env, std::move(request));
   co_return std::ranges::count(results, ProbeResult::Outcome::passed, &ProbeResult::outcome) != 0;
 }
 
@@ -195,9 +194,7 @@ Task<std::vector<IpAddress>> resolve_servers(Env env, std::vector<std::string> u
       out.push_back(*literal);
       continue;
     }
-    auto look_up = [host = url->host] { return http::resolve_addresses(host); };
-    auto resolving = lookups.run(url->host, kTimeout, std::move(look_up));
-    const Result<std::vector<std::string>> found = co_await std::move(resolving);
+    const Result<std::vector<std::string>> found = co_await lookups.run(url->host, kTimeout, [host = url->host] { return http::resolve_addresses(host); });
     if (!found) continue;
     const auto first = static_cast<std::ptrdiff_t>(out.size());
     for (const std::string& one : *found) {
@@ -261,16 +258,14 @@ Task<void> wait_for_source_change(Env env, std::string current, std::vector<std:
                                   std::vector<IpAddress> servers) {
   for (Backoff backoff(kAddressPollPeriod, 1min); servers.empty();) {
     co_await env.clock->sleep_for(backoff.next());
-    auto resolving = resolve_servers(env, urls);
-    servers = co_await std::move(resolving);
+    servers = co_await resolve_servers(env, urls);
   }
   for (int in_a_row = 0;;) {
     co_await env.clock->sleep_for(kAddressPollPeriod);
     in_a_row = are_reached_from_elsewhere(servers, current) ? in_a_row + 1 : 0;
     if (in_a_row < 2) continue;
     // While a VPN is down, the default route matches its addresses but does not lead to them.
-    auto probing = any_server_answers(env, urls, servers);
-    const bool answered = co_await std::move(probing);
+    const bool answered = co_await any_server_answers(env, urls, servers);
     if (answered && are_reached_from_elsewhere(servers, current)) co_return;
     if (in_a_row == 2)
       log::info("agent", "no server answers on the new route; keeping the node IP");

@@ -114,8 +114,7 @@ class Agent {
   }
 
   Task<Result<void>> start_with_servers() {
-    auto resolving = resolve_servers(env_, options_.servers);
-    addresses_.server_addresses = co_await std::move(resolving);
+    addresses_.server_addresses = co_await resolve_servers(env_, options_.servers);
     choose_node_ip();
     choose_second_node_ip();
     connection_ = std::make_unique<ServerConnection>(env_, clock_, options_);
@@ -142,8 +141,7 @@ class Agent {
   Task<Result<void>> start_with_kubeconfig() {
     kubeconfig_ = std::make_unique<KubeconfigConnection>(env_, options_);
     SKIFF_CO_TRY(options_.server, co_await kubeconfig_->load());
-    auto resolving = resolve_servers(env_, {options_.server});
-    addresses_.server_addresses = co_await std::move(resolving);
+    addresses_.server_addresses = co_await resolve_servers(env_, {options_.server});
     choose_node_ip();
     const bool v6 = (options_.node_ip + options_.second_node_ip).find(':') != std::string::npos;
     if (v6 && options_.bind_address == "0.0.0.0") options_.bind_address = "::";

@@ -51,8 +51,7 @@ std::vector<std::string> NodeComponentPods::manifests() const {
 }
 
 Task<Result<network::PodAddress>> NodeComponentPods::attach(network::Sandbox sandbox) {
-  auto attaching = network_->attach(sandbox);
-  SKIFF_CO_TRY(const network::PodAddress address, co_await std::move(attaching));
+  SKIFF_CO_TRY(const network::PodAddress address, co_await network_->attach(sandbox));
   const api::corev1::Pod pod(sandbox.pod->root());
   if (const auto own = pods_.find(pod.name()); own != pods_.end() && is_static_system_pod(pod)) {
     if (sandbox.netns_path.empty())

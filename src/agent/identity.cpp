@@ -276,8 +276,7 @@ Task<Result<NodeIdentity>> join_as_node(Env env, process::ServerOptions options,
   client::HttpClient client(env, access);
   auto pair = co_await certify_node_key(env, &client, options);
   if (!pair && pair.error().code == Code::forbidden) {
-    auto certifying = certify_imported_node(env, access, options, pair.error());
-    pair = co_await std::move(certifying);
+    pair = co_await certify_imported_node(env, access, options, pair.error());
   }
   if (!pair && pair.error().code == Code::unauthorized) {
     co_return Error{Code::unauthorized,

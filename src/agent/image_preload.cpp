@@ -53,8 +53,7 @@ Task<void> preload_images(Env env, runtime::ImageService* images, NodeProblems* 
   const auto is_present = [&](const api::Value& name) {
     return present.contains(name.as_string());
   };
-  auto read = [directory] { return scan_archives(directory); };
-  const Archives archives = co_await env.blocking->run(std::move(read));
+  const Archives archives = co_await env.blocking->run([directory] { return scan_archives(directory); });
   if (images->store() == nullptr) {
     if (archives.versions.empty()) co_return;
     problems->add({"the image archives in " + directory + " cannot be imported through the CRI",
@@ -78,10 +77,9 @@ Task<void> preload_images(Env env, runtime::ImageService* images, NodeProblems* 
     for (const std::string& image : names_of_images(*imported))
       entry.member("images").push_back(image);
     // If this fails, as on a read-only directory, the next start only imports the archive again.
-    auto save = [path = import_record_path(directory), text = api::to_json(record)] {
+    co_await env.blocking->run([path = import_record_path(directory), text = api::to_json(record)] {
       (void)files::write_private(path, text);
-    };
-    co_await env.blocking->run(std::move(save));
+    });
   }
 }
 

@@ -138,8 +138,7 @@ Task<Result<T>> OfflineClient::call(Task<Result<T>> request, Fallback fallback) 
   if (offline_) co_return offline_error();
   if (fallback == Fallback::none) co_return co_await std::move(request);
   const Duration timeout = fallback == Fallback::after_timeout ? kFallbackTimeout : Duration(1h);
-  auto limited = with_timeout(*env_.clock, timeout, "API request", std::move(request));
-  Result<T> result = co_await std::move(limited);
+  Result<T> result = co_await with_timeout(*env_.clock, timeout, "API request", std::move(request));
   if (!result && is_outage(result.error()) && !std::exchange(offline_, true)) {
     log::warn("agent", "no server is reachable; using the offline cache",
               {{"error", result.error()}});
@@ -164,9 +163,7 @@ Task<void> OfflineClient::probe_server() {
 
 Task<Result<api::ObjectPtr>> OfflineClient::read_object(std::string key, Verb verb, Ref ref,
                                                         Task<Result<ObjectPtr>> request) {
-  auto calling =
-      call(std::move(request), store_.find(key) ? Fallback::after_timeout : Fallback::none);
-  const Result<ObjectPtr> result = co_await std::move(calling);
+  const Result<ObjectPtr> result = co_await call(std::move(request), store_.find(key) ? Fallback::after_timeout : Fallback::none);
   if (result) {
     const CachedResponsePtr response = store_.find_or_add(key, verb, std::move(ref));
     ObjectPtr& cached =
@@ -219,8 +216,7 @@ Task<Result<client::List>> OfflineClient::list(Ref ref, api::ListOptions options
   Fallback fallback = cached ? Fallback::after_timeout : Fallback::none;
   // Once the cached list is in use, a slow link gets all the time it needs to replace it.
   if (cached && cached->served) fallback = Fallback::on_error;
-  auto calling = call(list_all_pages(ref, std::move(options)), fallback);
-  const Result<client::List> result = co_await std::move(calling);
+  const Result<client::List> result = co_await call(list_all_pages(ref, std::move(options)), fallback);
   if (!result) {
     if (!cached || !is_outage(result.error()) || !offline_) co_return result;
     cached->used = cached->served = true;
@@ -253,8 +249,7 @@ Task<Result<std::unique_ptr<client::WatchStream>>> OfflineClient::watch(Ref ref,
   // would not be recorded and other objects would be missing after a reboot.
   if (!cached && !store_.may_refuse_list(ref))
     co_return Error{Code::expired, "the list is not cached"};
-  auto calling = call(server_.watch(std::move(ref), std::move(options)), Fallback::none);
-  SKIFF_CO_TRY(Stream stream, co_await std::move(calling));
+  SKIFF_CO_TRY(Stream stream, co_await call(server_.watch(std::move(ref), std::move(options)), Fallback::none));
   if (!cached) co_return stream;
   co_return Stream(std::make_unique<RecordingWatch>(store_, cached, std::move(stream)));
 }

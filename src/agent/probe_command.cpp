@@ -204,15 +204,13 @@ class Prober {
 
   Task<Result<void>> udp_echo() {
     const std::string payload = env_.random->name_suffix(kSmallPayload);
-    auto exchanging = exchange_datagram(payload);
-    const Result<std::string> reply = co_await std::move(exchanging);
+    const Result<std::string> reply = co_await exchange_datagram(payload);
     co_return compare(payload, reply);
   }
 
   Task<Result<void>> echo(tcp::socket* socket, std::size_t size) {
     const std::string payload = env_.random->name_suffix(size);
-    auto exchanging = exchange(socket, payload, size);
-    const Result<std::string> reply = co_await std::move(exchanging);
+    const Result<std::string> reply = co_await exchange(socket, payload, size);
     co_return compare(payload, reply);
   }
 
@@ -234,12 +232,10 @@ class Prober {
   Task<Result<std::string>> exchange_dns_over_tcp(std::string query) {
     SKIFF_CO_TRY(tcp::socket socket, co_await connect());
     query.insert(0, {static_cast<char>(query.size() >> 8U), static_cast<char>(query.size())});
-    auto asking = exchange(&socket, std::move(query), 2);
-    SKIFF_CO_TRY(const std::string length, co_await std::move(asking));
+    SKIFF_CO_TRY(const std::string length, co_await exchange(&socket, std::move(query), 2));
     const std::size_t size =
         static_cast<std::uint8_t>(length[0]) * 256U + static_cast<std::uint8_t>(length[1]);
-    auto reading = exchange(&socket, "", size);
-    co_return co_await std::move(reading);
+    co_return co_await exchange(&socket, "", size);
   }
 
   Task<Result<void>> resolve() {
@@ -271,12 +267,10 @@ class Prober {
     request.url = fmt::format("https://{}:{}/livez/ping",
                               probe_.address.v6 ? "[" + host + "]" : host, probe_.port);
     request.timeout = Duration::zero();
-    auto small = client.request(request);
-    SKIFF_CO_CHECK(co_await std::move(small));
+    SKIFF_CO_CHECK(co_await client.request(request));
     result_ = {ProbeResult::Outcome::only_small_packets, "no answer to a large request"};
     request.headers.add("X-Padding", std::string(kPadding, 'x'));
-    auto large = client.request(std::move(request));
-    SKIFF_CO_CHECK(co_await std::move(large));
+    SKIFF_CO_CHECK(co_await client.request(std::move(request)));
     co_return Result<void>();
   }
 
@@ -284,8 +278,7 @@ class Prober {
   Task<Result<void>> send_malformed_request() {
     constexpr std::string_view kStatusLine = "HTTP/";
     SKIFF_CO_TRY(tcp::socket socket, co_await connect());
-    auto exchanging = exchange(&socket, "GET / HTTP/1.1\r\n\r\n", kStatusLine.size());
-    const Result<std::string> reply = co_await std::move(exchanging);
+    const Result<std::string> reply = co_await exchange(&socket, "GET / HTTP/1.1\r\n\r\n", kStatusLine.size());
     if (probe_.kind == Probe::Kind::tls) co_return Result<void>();
     if (!reply) co_return reply.error();
     if (*reply != kStatusLine) co_return unavailable("the reply is not HTTP");
@@ -303,8 +296,7 @@ Task<void> run_probe(Prober prober) { co_await prober.run(); }
 
 Task<Result<void>> print_probe_results(Env env, std::string json) {
   SKIFF_CO_TRY(const ProbeRequest request, ProbeRequest::parse(json));
-  auto sending = send_probes(env, request);
-  const std::vector<ProbeResult> results = co_await std::move(sending);
+  const std::vector<ProbeResult> results = co_await send_probes(env, request);
   std::puts(api::to_json(to_value(results)).c_str());
   co_return Result<void>();
 }

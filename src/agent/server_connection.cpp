@@ -81,16 +81,14 @@ Task<Result<NodeIdentity>> ServerConnection::obtain_identity() {
     cluster_id = ca.fingerprint();
   } else {
     SKIFF_CO_TRY(options_.token, token_for_joining(options_));
-    auto resolving = membership::resolve_join_token(env_, options_.servers, options_.token,
-                                                    membership::JoinRole::agent, &wait);
-    SKIFF_CO_TRY(options_.token, co_await std::move(resolving));
+    SKIFF_CO_TRY(options_.token, co_await membership::resolve_join_token(env_, options_.servers, options_.token,
+                                                    membership::JoinRole::agent, &wait));
     SKIFF_CO_TRY(const membership::JoinToken token, membership::JoinToken::parse(options_.token));
     cluster_id = token.cluster_id;
   }
   const Duration timeout = has_settings ? kServerTimeout : Duration(24h);
-  auto handshake = with_timeout(clock_, timeout, "waiting for a server",
+  Result<api::Value> server_info = co_await with_timeout(clock_, timeout, "waiting for a server",
                                 servers_.handshake(std::move(cluster_id), &wait));
-  Result<api::Value> server_info = co_await std::move(handshake);
   // rotate_certificates() renews the certificates once a server is reachable. A refusal may
   // come from anyone on the network, so it must not keep the node's pods from starting either.
   if (!server_info && has_settings) {
@@ -188,8 +186,7 @@ Task<void> ServerConnection::rotate_certificates() {
     const bool outage = code == Code::unavailable || code == Code::timeout;
     // Other errors may be temporary too, as when the certificate in use expired during a suspend.
     if (outage) backoff.reset();
-    auto pause = clock_.sleep_for(outage ? kOutageRetry : backoff.next());
-    co_await race(std::move(pause), changed_.wait());
+    co_await race(clock_.sleep_for(outage ? kOutageRetry : backoff.next()), changed_.wait());
   }
 }
 

@@ -137,9 +137,8 @@ Task<Result<void>> ServerList::refresh_time_and_ca(http::Client* http, std::stri
 Task<Result<void>> ServerList::check(http::Client* http, std::string url, std::string cluster_id) {
   const Result<void> requested = co_await refresh_time_and_ca(http, url);
   if (requested || requested.error().code != Code::unauthorized) co_return requested;
-  auto pending_call = membership::request_ca(env_, url, cluster_id);
   const auto server_info = co_await with_timeout(clock_, kResponseTimeout, std::string("waiting"),
-                                                 std::move(pending_call));
+                                                 membership::request_ca(env_, url, cluster_id));
   if (!server_info) co_return server_info.error();
   sync_clock(*server_info);
   co_return co_await refresh_time_and_ca(http, url);
@@ -198,8 +197,7 @@ Task<void> ServerList::discover_servers(client::Client* client) {
   };
   client::ListOptions options;
   options.field_selector = "metadata.name=kubernetes";
-  auto watching = client::reflect(env_, client, kSlices.in("default"), options, &sink);
-  co_await race(std::move(watching), adopt_all(this, &sink));
+  co_await race(client::reflect(env_, client, kSlices.in("default"), options, &sink), adopt_all(this, &sink));
 }
 
 Task<void> ServerList::adopt_list(std::vector<std::string> listed) {
@@ -209,8 +207,7 @@ Task<void> ServerList::adopt_list(std::vector<std::string> listed) {
   list_changed_.notify_all();
   std::string text;
   for (const std::string& url : listed) text += url + "\n";
-  auto write = [file = file_, text] { return files::write_private(file, text); };
-  const Result<void> written = co_await env_.blocking->run(std::move(write));
+  const Result<void> written = co_await env_.blocking->run([file = file_, text] { return files::write_private(file, text); });
   if (!written) log::warn("agent", "failed to save the server list", {{"error", written.error()}});
   if (callbacks_.list_changed) callbacks_.list_changed();
 }

@@ -94,8 +94,7 @@ Task<Result<api::Value>> repeat_from_host(Env env, ProbeRequest request, api::Va
     request.probes.push_back(all[i]);
     repeated.push_back(&results[i]);
   }
-  auto sending = send_probes(env, std::move(request));
-  const std::vector<ProbeResult> from_host = co_await std::move(sending);
+  const std::vector<ProbeResult> from_host = co_await send_probes(env, std::move(request));
   for (std::size_t i = 0; i < repeated.size(); ++i) {
     if (from_host[i].outcome == ProbeResult::Outcome::passed) continue;
     *repeated[i] = {ProbeResult::Outcome::only_from_pods, from_host[i].error};
@@ -172,14 +171,12 @@ Task<Result<TestPodInfo>> TestPods::create() {
   // Recorded first, so that it expires even if this task is cancelled.
   pods_[info.id].expires = env_.clock->now() + kTestPodLifetime;
   added_.notify_all();
-  auto starting = start(std::move(*image), &info);
-  const Result<std::string> container_id = co_await std::move(starting);
+  const Result<std::string> container_id = co_await start(std::move(*image), &info);
   if (const auto pod = pods_.find(info.id); container_id && pod != pods_.end()) {
     pod->second.container_id = *container_id;
     co_return info;
   }
-  auto removing = remove(info.id);
-  (void)co_await std::move(removing);  // remove_expired() retries
+  (void)co_await remove(info.id);  // remove_expired() retries
   co_return test_pod_failure(container_id ? unavailable("it took too long") : container_id.error());
 }
 
@@ -197,19 +194,14 @@ Task<Result<std::string>> TestPods::start(runtime::Image image, TestPodInfo* inf
   // The weight of one CPU, so that busy pods do not starve it.
   sandbox.qos_class = "guaranteed";
   sandbox.resources.cpu_shares = 1024;
-  auto running = runtime_.run_sandbox(std::move(sandbox));
-  SKIFF_CO_TRY(const std::string sandbox_id, co_await std::move(running));
-  auto attaching = attach(sandbox_id, info);
-  SKIFF_CO_CHECK(co_await std::move(attaching));
+  SKIFF_CO_TRY(const std::string sandbox_id, co_await runtime_.run_sandbox(std::move(sandbox)));
+  SKIFF_CO_CHECK(co_await attach(sandbox_id, info));
   if (options_.on_attached) co_await options_.on_attached(info);
-  auto creating = runtime_.create_container(sandbox_id, test_container(image, options_));
-  SKIFF_CO_TRY(const std::string container_id, co_await std::move(creating));
-  auto starting = runtime_.start_container(container_id);
-  SKIFF_CO_CHECK(co_await std::move(starting));
+  SKIFF_CO_TRY(const std::string container_id, co_await runtime_.create_container(sandbox_id, test_container(image, options_)));
+  SKIFF_CO_CHECK(co_await runtime_.start_container(container_id));
   ProbeRequest self;
   self.probes.push_back({Probe::Kind::tcp_echo, netlink::IpAddress::v4(0x7f000001), kEchoPort});
-  auto probing = run_probes(container_id, std::move(self));
-  SKIFF_CO_TRY(const api::Value list, co_await std::move(probing));
+  SKIFF_CO_TRY(const api::Value list, co_await run_probes(container_id, std::move(self)));
   SKIFF_CO_TRY(const auto results, parse_probe_results(list, 1));
   if (results[0].outcome == ProbeResult::Outcome::passed) co_return container_id;
   co_return unavailable("its container does not respond: " + results[0].error);
@@ -228,8 +220,7 @@ Task<Result<void>> TestPods::attach(std::string sandbox_id, TestPodInfo* info) {
   sandbox.id = sandbox_id;
   sandbox.netns_path = status.netns_path;
   sandbox.pod = api::Object::make(std::move(pod).release());
-  auto attaching = options_.network->attach(std::move(sandbox));
-  const Result<network::PodAddress> address = co_await std::move(attaching);
+  const Result<network::PodAddress> address = co_await options_.network->attach(std::move(sandbox));
   if (!address && !options_.uses_cni) co_return address.error();
   if (address) {
     info->addresses = address->all();
@@ -241,9 +232,7 @@ Task<Result<void>> TestPods::attach(std::string sandbox_id, TestPodInfo* info) {
 
 Task<Result<api::Value>> TestPods::run_probes(std::string container_id, ProbeRequest request) {
   std::vector<std::string> command{"/skiff", kProbeCommand, api::to_json(request.to_value())};
-  auto running =
-      runtime_.exec_sync(container_id, std::move(command), request.timeout + kExecAllowance);
-  SKIFF_CO_TRY(const runtime::ExecResult result, co_await std::move(running));
+  SKIFF_CO_TRY(const runtime::ExecResult result, co_await runtime_.exec_sync(container_id, std::move(command), request.timeout + kExecAllowance));
   if (result.exit_code == 0) co_return api::parse_json(result.out);
   co_return unavailable("a command in its container exited with code " +
                         std::to_string(result.exit_code) + ": " + std::string(trim(result.err)));
@@ -254,15 +243,12 @@ Task<Result<void>> TestPods::remove(std::string id) {
   for (const runtime::SandboxStatus& sandbox : sandboxes) {
     if (sandbox.config.uid != id) continue;
     if (options_.network != nullptr) {
-      auto detaching = options_.network->detach(sandbox.id);
-      SKIFF_CO_CHECK(co_await std::move(detaching));
+      SKIFF_CO_CHECK(co_await options_.network->detach(sandbox.id));
     }
-    auto removing = runtime_.remove_sandbox(sandbox.id);
-    SKIFF_CO_CHECK(co_await std::move(removing));
+    SKIFF_CO_CHECK(co_await runtime_.remove_sandbox(sandbox.id));
   }
   if (options_.on_removed) {
-    auto notifying = options_.on_removed(id);
-    co_await std::move(notifying);
+    co_await options_.on_removed(id);
   }
   pods_.erase(id);
   co_return Result<void>();
@@ -278,8 +264,7 @@ Task<void> TestPods::remove_expired() {
       continue;
     }
     oldest->second.expires = env_.clock->now() + kTestPodLifetime;  // for the next attempt
-    auto removing = remove(oldest->first);
-    const Result<void> removed = co_await std::move(removing);
+    const Result<void> removed = co_await remove(oldest->first);
     if (!removed) log::warn("agent", "failed to remove a test pod", {{"error", removed.error()}});
   }
 }
@@ -287,8 +272,7 @@ Task<void> TestPods::remove_expired() {
 Task<void> TestPods::remove_pods() {
   const std::map<std::string, Pod> pods = pods_;
   for (const auto& pod : pods) {
-    auto removing = remove(pod.first);
-    const Result<void> removed = co_await std::move(removing);
+    const Result<void> removed = co_await remove(pod.first);
     if (!removed) log::warn("agent", "failed to remove a test pod", {{"error", removed.error()}});
   }
 }
@@ -304,8 +288,7 @@ Task<Result<api::Value>> TestPods::serve(const http::Request* request) {
   const auto pod = path.size() == 2 ? pods_.find(path[1]) : pods_.end();
   if (pod == pods_.end()) co_return Error{Code::not_found, "no such test pod"};
   if (request->method == http::Method::delete_) {
-    auto removing = remove(path[1]);
-    const Result<void> removed = co_await std::move(removing);
+    const Result<void> removed = co_await remove(path[1]);
     if (!removed) co_return test_pod_failure(removed.error());
     co_return api::Value::object();
   }
@@ -315,11 +298,9 @@ Task<Result<api::Value>> TestPods::serve(const http::Request* request) {
   const std::string container_id = std::exchange(pod->second.container_id, "");
   if (container_id.empty()) co_return bad_request("a test pod runs only one request");
   pod->second.expires = env_.clock->now() + kTestPodLifetime;
-  auto running = run_probes(container_id, probes);
-  const Result<api::Value> results = co_await std::move(running);
+  const Result<api::Value> results = co_await run_probes(container_id, probes);
   if (!results) co_return test_pod_failure(results.error());
-  auto repeating = repeat_from_host(env_, std::move(probes), *results);
-  co_return co_await std::move(repeating);
+  co_return co_await repeat_from_host(env_, std::move(probes), *results);
 }
 
 Task<void> TestPods::handle(http::Request request, http::Exchange& exchange) {

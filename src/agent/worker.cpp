@@ -319,8 +319,7 @@ Task<void> Worker::kill_pods() {
 
 Task<void> Worker::kill_pods_on_host_shutdown() {
   if (!kubelet_) co_return;
-  auto check_shutdown = [] { return process::host_shutting_down(); };
-  const bool shutting_down = co_await env_.blocking->run(std::move(check_shutdown));
+  const bool shutting_down = co_await env_.blocking->run([] { return process::host_shutting_down(); });
   if (shutting_down) co_await kubelet_->kill_pods();
 }
 
@@ -410,8 +409,7 @@ Task<Result<void>> Worker::make_runtime() {
   const std::string& socket = options_.container_runtime_socket;
   if (!uses_cri()) SKIFF_CO_CHECK(sys::check_kernel());
   SKIFF_CO_CHECK(co_await open_images());
-  Task<Result<void>> switching = switch_runtime(env, options_.data_dir, socket);
-  SKIFF_CO_CHECK(co_await std::move(switching));
+  SKIFF_CO_CHECK(co_await switch_runtime(env, options_.data_dir, socket));
   if (uses_cri()) {
     const runtime::RemoteOptions remote = remote_options(options_.data_dir, socket);
     SKIFF_CO_TRY(cri_images_, runtime::make_remote_images(env, remote, options_.default_registry));
@@ -477,8 +475,7 @@ Task<Result<void>> Worker::make_kubelet(const membership::Identity& identity) {
   SKIFF_CO_CHECK(configure(options_, o));
   o.reuse_last_image =
       options_.autonomous || !options_.agent || o.node_labels.contains(wellknown::kLocalCluster);
-  auto limiting = runtime_->limit_all_pods(kubelet::limits_of_all_pods(o));
-  const Result<void> limited = co_await std::move(limiting);
+  const Result<void> limited = co_await runtime_->limit_all_pods(kubelet::limits_of_all_pods(o));
   if (!limited)
     log::warn("agent", "failed to enforce the reserved resources", {{"error", limited.error()}});
   kubelet_options_ = std::move(o);

@@ -252,8 +252,7 @@ Task<void> Worker::make_cni_network() {
     co_return;
   }
   cni_ = std::make_unique<network::CniNetwork>(env_, cni_options_of(options_, addresses_.cluster));
-  Task<void> opening = cni_->open(sandbox_ids());
-  co_await std::move(opening);
+  co_await cni_->open(sandbox_ids());
 }
 
 network::PodNetwork* Worker::pod_network() const {

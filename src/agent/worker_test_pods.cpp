@@ -46,9 +46,8 @@ Task<Result<void>> check_pod_prerequisites(Env env, client::Client* client,
     return check_writable(kubelet->log_dir);
   };
   SKIFF_CO_CHECK(co_await env.blocking->run(std::move(write)));
-  auto reading = with_timeout(*env.clock, kApiTimeout, "waiting",
+  const auto node = co_await with_timeout(*env.clock, kApiTimeout, "waiting",
                               client->get(client::resources::kNodes.at("", kubelet->node_name)));
-  const auto node = co_await std::move(reading);
   if (!node) co_return annotate(node.error(), "failed to read its Node from the API server");
   co_return Result<void>();
 }
@@ -78,14 +77,12 @@ Task<Result<api::ObjectPtr>> create_owned_by_node(client::Client* client, api::V
   const auto owner = api::edit<api::corev1::Pod>(pod).metadata().owner_references().add();
   owner.set_api_version("v1").set_kind("Node").set_name(node->name()).set_uid(node->uid());
   owner.set_controller(true);
-  auto creating = client->create(client::resources::kPods.in(kTestPodNamespace), std::move(pod));
-  co_return co_await std::move(creating);
+  co_return co_await client->create(client::resources::kPods.in(kTestPodNamespace), std::move(pod));
 }
 
 Task<void> create_test_mirror(Env env, client::Client* client, api::Value pod) {
-  auto creating = with_timeout(*env.clock, kTestObjectTimeout, "waiting",
+  const auto created = co_await with_timeout(*env.clock, kTestObjectTimeout, "waiting",
                                create_owned_by_node(client, std::move(pod)));
-  const auto created = co_await std::move(creating);
   if (!created)
     log::warn("agent", "failed to add a test pod to the API", {{"error", created.error()}});
 }
@@ -93,10 +90,9 @@ Task<void> create_test_mirror(Env env, client::Client* client, api::Value pod) {
 Task<void> delete_test_mirror(Env env, client::Client* client, std::string id) {
   client::DeleteOptions at_once;
   at_once.grace_period_seconds = 0;
-  auto deleting = with_timeout(
+  (void)co_await with_timeout(
       *env.clock, kTestObjectTimeout, "waiting",
-      client->remove(client::resources::kPods.at(kTestPodNamespace, test_pod_name(id)), at_once));
-  (void)co_await std::move(deleting);  // the kubelet deletes stale mirror pods
+      client->remove(client::resources::kPods.at(kTestPodNamespace, test_pod_name(id)), at_once));  // the kubelet deletes stale mirror pods
 }
 
 netlink::IpAddress first_address(netlink::Prefix range) {

@@ -197,11 +197,9 @@ Task<RegexVerdict> check_regex_offloading(std::string pattern, RegexUse use) {
     co_return check_regex(pattern, use);
   }
   RegexVerdict result{false, kMaxRegexCost};  // if the step reaches a limit
-  std::function<Result<void>()> step = [&] {
+  if (co_await run_offloading("skiff:patterns", [&] {
     return offload([&] { result = compile_and_check(pattern, use); });
-  };
-  Task<Result<void>> running = run_offloading("skiff:patterns", std::move(step));
-  if (co_await std::move(running)) verdict_cache().add(pattern, use, result, 0);
+  })) verdict_cache().add(pattern, use, result, 0);
   co_return result;
 }
 

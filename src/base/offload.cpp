@@ -26,8 +26,7 @@ class Worker {
       // The function is always resumed, even after a cancellation, so that its stack unwinds.
       try {
         if (pause_) co_await pause_();
-        Task<void> running_step = thread_.run(std::bind_front(&Worker::run_step, this));
-        co_await std::move(running_step);
+        co_await thread_.run(std::bind_front(&Worker::run_step, this));
       } catch (...) {
         fiber_.fail_step(std::current_exception());
       }
@@ -140,8 +139,7 @@ Task<Result<void>> run_offloading(std::string flow, std::function<Result<void>()
     ticket.worker = std::move(ticket.pool.idle.back());
     ticket.pool.idle.pop_back();
   }
-  Task<Result<void>> running = ticket.worker->run(std::move(flow), std::move(function));
-  co_return co_await std::move(running);
+  co_return co_await ticket.worker->run(std::move(flow), std::move(function));
 }
 
 Result<void> offload_step(StepOutput output, Result<void> (*call)(void*), void* step) {

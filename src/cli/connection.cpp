@@ -21,8 +21,7 @@ Task<Result<client::ClusterAccess>> read_access(Env env, std::string file, std::
 Task<Result<client::ClusterAccess>> load_access(Env env, ClusterSelector selector) {
   SKIFF_CO_TRY(const ClusterTarget target, selector.select());
   if (target.local) SKIFF_CO_CHECK(target.local->require_running());
-  auto reading = read_access(env, target.kubeconfig, target.context);
-  co_return co_await std::move(reading);
+  co_return co_await read_access(env, target.kubeconfig, target.context);
 }
 
 Task<Result<std::shared_ptr<client::HttpClient>>> make_client(Env env, ClusterSelector selector) {
@@ -31,8 +30,7 @@ Task<Result<std::shared_ptr<client::HttpClient>>> make_client(Env env, ClusterSe
 }
 
 Task<Result<std::shared_ptr<client::HttpClient>>> make_admin_client(Env env, std::string data_dir) {
-  auto reading = read_access(env, data_dir + "/kubeconfig", "");
-  SKIFF_CO_TRY(auto access, co_await std::move(reading));
+  SKIFF_CO_TRY(auto access, co_await read_access(env, data_dir + "/kubeconfig", ""));
   co_return std::make_shared<client::HttpClient>(env, std::move(access));
 }
 

@@ -131,8 +131,7 @@ class LineStream final : public WatchStream {
       if (buffer_.size() > kMaxEventBytes) {
         co_return Error{Code::too_large, "a watch event is larger than 16 MiB"};
       }
-      auto reading = ServerSession::run(session_, read_more());
-      SKIFF_CO_CHECK(co_await std::move(reading));
+      SKIFF_CO_CHECK(co_await ServerSession::run(session_, read_more()));
     }
   }
 
@@ -259,8 +258,7 @@ struct HttpClient::State {
     }
     http::ClientRequest completed = complete(std::move(request));
     const TimePoint began = env.clock->now();
-    auto sending = ServerSession::run(session, http.request(std::move(completed)));
-    Result<http::ClientResponse> sent = co_await std::move(sending);
+    Result<http::ClientResponse> sent = co_await ServerSession::run(session, http.request(std::move(completed)));
     count(method, sent ? sent->status : 0);
     observe(method, began);
     SKIFF_CO_TRY(http::ClientResponse response, std::move(sent));
@@ -328,8 +326,7 @@ Task<Result<std::unique_ptr<WatchStream>>> HttpClient::watch(Ref ref, ListOption
   request.url = with_query(ref, query);
   http::ClientRequest completed = state_->complete(std::move(request));
   const std::shared_ptr<ServerSession> session = state_->session;
-  auto opening = ServerSession::run(session, state_->http.stream(std::move(completed)));
-  auto opened = co_await std::move(opening);
+  auto opened = co_await ServerSession::run(session, state_->http.stream(std::move(completed)));
   state_->count(http::Method::get, opened ? (*opened)->status() : 0);
   SKIFF_CO_TRY(auto stream, std::move(opened));
   if (stream->status() != 200) {
@@ -361,9 +358,8 @@ Task<Result<ObjectPtr>> HttpClient::patch(Ref ref, api::PatchType type, Value pa
 Task<Result<ObjectPtr>> HttpClient::remove(Ref ref, DeleteOptions options) {
   // Without a name, the path is that of the whole collection.
   if (ref.name.empty()) co_return bad_request("resource name may not be empty");
-  auto call = state_->call_for_object(http::Method::delete_, path_of(ref), body_of(options),
+  co_return co_await state_->call_for_object(http::Method::delete_, path_of(ref), body_of(options),
                                       "application/json");
-  co_return co_await std::move(call);
 }
 
 namespace {

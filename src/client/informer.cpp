@@ -128,8 +128,7 @@ struct Informer::State final : WatchSink {
 
   Task<void> run() {
     const ScopeExit stopped([this] { started = false; });
-    Task<void> reflecting = reflect(env, client, ref, options, this);
-    co_await std::move(reflecting);
+    co_await reflect(env, client, ref, options, this);
   }
 
   void put(const api::NamespacedName& key, ObjectPtr object) {

@@ -91,8 +91,7 @@ Result<ClusterAccess> read_config(const std::string& path, const std::string& co
 }  // namespace
 
 Task<Result<ClusterAccess>> load_kubeconfig(Env env, std::string path, std::string context) {
-  auto read = [path, context] { return read_config(path, context); };
-  co_return co_await env.blocking->run(std::move(read));
+  co_return co_await env.blocking->run([path, context] { return read_config(path, context); });
 }
 
 }  // namespace skiff::client

@@ -24,8 +24,7 @@ Task<Result<ObjectPtr>> set_finalizer(Client& client, Ref collection, ObjectPtr 
   } else {
     finalizers.erase_if([&](const std::string& name) { return name == finalizer; });
   }
-  auto request = client.update(collection.at(object->key()), std::move(next));
-  co_return co_await std::move(request);
+  co_return co_await client.update(collection.at(object->key()), std::move(next));
 }
 
 Task<Result<ObjectPtr>> record_write(Task<Result<ObjectPtr>> request, const Informer& cache,
@@ -38,8 +37,7 @@ Task<Result<ObjectPtr>> record_write(Task<Result<ObjectPtr>> request, const Info
 Task<Result<void>> store_status(Client& client, const Informer& cache, ObjectPtr object,
                                 Value status, Outcome* outcome) {
   if (status == api::commonv1::Object(object->root()).status().json()) co_return Result<void>();
-  auto request = update_status(client, cache.ref(), object->root(), std::move(status));
-  const Result<ObjectPtr> written = co_await std::move(request);
+  const Result<ObjectPtr> written = co_await update_status(client, cache.ref(), object->root(), std::move(status));
   if (written) outcome->wrote(cache, **written);
   if (!written && written.error().code != Code::not_found) co_return written.error();
   co_return Result<void>();
@@ -47,8 +45,7 @@ Task<Result<void>> store_status(Client& client, const Informer& cache, ObjectPtr
 
 Task<Result<void>> store_finalizer(Client& client, const Informer& cache, ObjectPtr object,
                                    std::string finalizer, bool present, Outcome* outcome) {
-  auto request = set_finalizer(client, cache.ref(), object, std::move(finalizer), present);
-  const Result<ObjectPtr> written = co_await std::move(request);
+  const Result<ObjectPtr> written = co_await set_finalizer(client, cache.ref(), object, std::move(finalizer), present);
   if (!written) {
     if (present || written.error().code != Code::not_found) co_return written.error();
   } else if (*written != object) {
@@ -61,8 +58,7 @@ Task<Result<void>> remove(Client& client, const Informer& cache, ObjectPtr objec
                           DeleteOptions options, Outcome* outcome) {
   if (options.propagation_policy.empty()) options.propagation_policy = "Background";
   options.uid = object->uid();
-  auto request = client.remove(cache.ref().at(object->key()), std::move(options));
-  const Result<ObjectPtr> removed = co_await std::move(request);
+  const Result<ObjectPtr> removed = co_await client.remove(cache.ref().at(object->key()), std::move(options));
   if (removed) outcome->removed(cache, *object);
   if (!removed && removed.error().code != Code::not_found) co_return removed.error();
   co_return Result<void>();

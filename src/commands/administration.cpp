@@ -46,8 +46,7 @@ Task<Result<void>> rotate_token(Env env, AdminArguments arguments) {
   const std::string secret = generated ? env.random->uuid() : arguments.new_token;
   const membership::JoinRole role =
       arguments.agent ? membership::JoinRole::agent : membership::JoinRole::server;
-  auto rotating = membership::rotate_shared_token(env, client.get(), role, secret);
-  SKIFF_CO_CHECK(co_await std::move(rotating));
+  SKIFF_CO_CHECK(co_await membership::rotate_shared_token(env, client.get(), role, secret));
   if (generated) std::printf("%s\n", secret.c_str());
   std::fputs("The previous token admits no more machines. Replace it in their settings.\n", stderr);
   co_return Result<void>();
@@ -100,9 +99,7 @@ Task<Result<void>> encryption(Env env, AdminArguments arguments) {
   SKIFF_CO_TRY(const auto client, co_await cli::make_member_client(env, arguments.cluster));
   const bool reads = verb == "status";
   const std::string path = reads ? "/skiff/v1/encryption" : "/skiff/v1/encryption/" + verb;
-  auto requesting =
-      cli::send_request(client.get(), reads ? http::Method::get : http::Method::post, path);
-  SKIFF_CO_TRY(const api::Value status, co_await std::move(requesting));
+  SKIFF_CO_TRY(const api::Value status, co_await cli::send_request(client.get(), reads ? http::Method::get : http::Method::post, path));
   if (arguments.output.json()) {
     cli::print_json(status);
   } else {
@@ -132,10 +129,8 @@ Task<Result<void>> upgrade(Env env, AdminArguments arguments) {
   SKIFF_CO_CHECK(arguments.output.check(arguments.positional[0], "status"));
   SKIFF_CO_TRY(const auto client, co_await cli::make_member_client(env, arguments.cluster));
   const bool finalize = arguments.positional[0] == "finalize";
-  auto requesting =
-      cli::send_request(client.get(), finalize ? http::Method::post : http::Method::get,
-                        finalize ? "/skiff/v1/upgrade/finalize" : "/skiff/v1/upgrade");
-  SKIFF_CO_TRY(const api::Value status, co_await std::move(requesting));
+  SKIFF_CO_TRY(const api::Value status, co_await cli::send_request(client.get(), finalize ? http::Method::post : http::Method::get,
+                        finalize ? "/skiff/v1/upgrade/finalize" : "/skiff/v1/upgrade"));
   if (arguments.output.json()) {
     cli::print_json(status);
   } else {

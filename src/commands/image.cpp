@@ -187,8 +187,7 @@ Task<Result<void>> add_short_names(client::HttpClient* client, api::Value* image
       call.path = "/tag";
       call.query.add("ref", tag.as_string());
       call.query.add("to", name);
-      auto tagging = call_node(client, cli::node_name(1), call);
-      SKIFF_CO_CHECK(co_await std::move(tagging));
+      SKIFF_CO_CHECK(co_await call_node(client, cli::node_name(1), call));
       image.member("tags").push_back(name);
     }
   }
@@ -295,8 +294,7 @@ Task<Result<void>> prune_local_registry(Env env, client::HttpClient* client,
   request.timeout = 10min;
   const NodeCall list{http::Method::get, "", {}};
   for (const std::string& node : nodes) {
-    auto listing = call_node(client, node, list);
-    SKIFF_CO_TRY(const api::Value images, co_await std::move(listing));
+    SKIFF_CO_TRY(const api::Value images, co_await call_node(client, node, list));
     for (const api::Value& image : images["items"].items()) {
       for (const api::Value& name : image["digests"].items()) {
         request.body += name.as_string().substr(name.as_string().find('@') + 1) + "\n";
@@ -320,11 +318,9 @@ Task<Result<api::Value>> run_prune(Env env, Arguments args) {
   if (args.data_dir.empty()) {
     SKIFF_CO_TRY(const auto client, co_await cli::make_client(env, args.cluster));
     SKIFF_CO_TRY(const std::vector<std::string> nodes, co_await local_nodes(client.get(), &args));
-    auto pruning = prune_cluster_images(client.get(), nodes, scope);
-    SKIFF_CO_TRY(result, co_await std::move(pruning));
+    SKIFF_CO_TRY(result, co_await prune_cluster_images(client.get(), nodes, scope));
     if (args.local) {
-      auto pruning_registry = prune_local_registry(env, client.get(), nodes, &args);
-      SKIFF_CO_CHECK(co_await std::move(pruning_registry));
+      SKIFF_CO_CHECK(co_await prune_local_registry(env, client.get(), nodes, &args));
     } else {
       std::fputs("the cluster's registry was not pruned, because it belongs to another user\n",
                  stderr);
@@ -332,11 +328,9 @@ Task<Result<api::Value>> run_prune(Env env, Arguments args) {
   } else {
     // Only a running node knows which images its containers use.
     const NodeCall list{http::Method::get, "", {}};
-    auto listing = call_local_kubelet(env, args, list.method, list.path, list.query);
-    SKIFF_CO_TRY(const auto images, co_await std::move(listing));
+    SKIFF_CO_TRY(const auto images, co_await call_local_kubelet(env, args, list.method, list.path, list.query));
     if (!images) co_return unavailable("failed to prune images: the node is not running");
-    auto pruning = prune_images({std::bind_front(call_own_node, env, args)}, scope);
-    SKIFF_CO_TRY(result, co_await std::move(pruning));
+    SKIFF_CO_TRY(result, co_await prune_images({std::bind_front(call_own_node, env, args)}, scope));
   }
   co_return api::Value::object({{"items", std::move(result.removed)}});
 }

@@ -21,8 +21,7 @@ Task<Result<std::map<std::string, api::Value>>> find_candidates(
   NodeCall list;
   list.method = http::Method::get;
   for (const ImageEndpoint& store : *stores) {
-    auto listing = store(list);
-    SKIFF_CO_TRY(const api::Value images, co_await std::move(listing));
+    SKIFF_CO_TRY(const api::Value images, co_await store(list));
     for (const api::Value& image : images["items"].items()) {
       found.emplace(image["id"].as_string(), image);
       if (!is_in_scope(image, scope)) kept.push_back(image["id"].as_string());
@@ -66,8 +65,7 @@ Task<Result<PruneResult>> prune_images(std::vector<ImageEndpoint> stores, PruneS
     bool in_use = false;
     for (const ImageEndpoint& store : stores) {
       if (in_use && &store == &stores.back()) break;
-      auto removing = store(call);
-      const Result<api::Value> done = co_await std::move(removing);
+      const Result<api::Value> done = co_await store(call);
       if (done || done.error().code == Code::not_found) continue;
       if (done.error().code != Code::conflict) co_return done.error();
       in_use = true;

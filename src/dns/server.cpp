@@ -290,8 +290,7 @@ Task<void> Server::State::watch_addresses() {
     co_await (*monitor)->next();
     co_await env.clock->sleep_for(1s);
     for (const netlink::IpAddress& address : options.addresses) {
-      auto work = [address] { return assign_address(address); };
-      const Result<bool> added = co_await env.blocking->run(std::move(work));
+      const Result<bool> added = co_await env.blocking->run([address] { return assign_address(address); });
       if (!added) {
         log::warn("dns", "failed to restore the DNS server's address", {{"error", added.error()}});
       } else if (*added) {
@@ -348,11 +347,10 @@ Task<void> Server::State::serve_in_pod(PortRedirect* redirect,
     });
   }
   redirect->set_pod(port ? std::optional(*address) : std::nullopt);
-  auto install = [redirect]() -> Result<void> {
+  const Result<void> installed = co_await env.blocking->run([redirect]() -> Result<void> {
     SKIFF_CHECK(redirect->install());
     return redirect->delete_stale_flows();
-  };
-  const Result<void> installed = co_await env.blocking->run(std::move(install));
+  });
   if (!opened || !installed) {
     log::warn("dns", "failed to serve in the DNS pod, so NetworkPolicies cannot select it",
               {{"error", opened ? installed.error() : opened.error()}});
@@ -388,8 +386,7 @@ void Server::State::handle_datagram(std::string_view packet, const SocketAddress
 Task<void> Server::State::forward_query(Message query, SocketAddress to, std::shared_ptr<Port> port,
                                         Shares::Lease lease) {
   try {
-    Task<Message> resolving = resolver.answer(query);
-    std::optional<Message> reply = co_await race_for(std::move(resolving), lease.revoked());
+    std::optional<Message> reply = co_await race_for(resolver.answer(query), lease.revoked());
     if (!reply) reply = server_failure(query);
     const std::string packet = encode(*reply, datagram_limit(query));
     (void)::sendto(port->datagrams.native_handle(), packet.data(), packet.size(), MSG_DONTWAIT,
@@ -477,8 +474,7 @@ Task<void> Server::State::serve_stream(asio::ip::tcp::socket socket, Shares::Lea
 
 Task<void> Server::State::answer_queries(asio::ip::tcp::socket* socket, Shares::Lease* lease) {
   for (;;) {
-    Task<std::string> reading = read_framed(socket);
-    const auto packet = co_await race_for(std::move(reading), env.clock->sleep_for(kIdleTimeout));
+    const auto packet = co_await race_for(read_framed(socket), env.clock->sleep_for(kIdleTimeout));
     if (!packet || packet->empty()) break;
     lease->touch();
     if (requests != nullptr) requests->add();
@@ -490,8 +486,7 @@ Task<void> Server::State::answer_queries(asio::ip::tcp::socket* socket, Shares::
       reply = encode(answer);
     }
     if (reply.empty()) break;
-    Task<bool> writing = write_framed(socket, std::move(reply));
-    const auto written = co_await race_for(std::move(writing), env.clock->sleep_for(kIdleTimeout));
+    const auto written = co_await race_for(write_framed(socket, std::move(reply)), env.clock->sleep_for(kIdleTimeout));
     if (!written || !*written) break;
   }
 }

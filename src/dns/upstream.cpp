@@ -96,10 +96,9 @@ Task<void> Upstream::reload_resolv_conf() {
   if (read_at_ && now - *read_at_ < (failed_ ? kReloadPeriodAfterFailure : kReloadPeriod))
     co_return;
   if (read_at_) read_at_ = now;  // other queries use the previous list meanwhile, if there is one
-  auto read = [path = resolv_conf_] {
+  sys::ResolvConf conf = co_await env_.blocking->run([path = resolv_conf_] {
     return path.empty() ? sys::read_resolv_conf() : sys::read_resolv_conf(path);
-  };
-  sys::ResolvConf conf = co_await env_.blocking->run(std::move(read));
+  });
   read_at_ = now;
   if (conf.servers.empty()) conf.servers = {"127.0.0.1"};  // the default in resolv.conf(5)
   std::vector<Nameserver> servers;
@@ -116,11 +115,9 @@ Task<void> Upstream::reload_resolv_conf() {
 
 Task<Result<Message>> Upstream::query_server(Nameserver server, std::string packet, QueryKey key,
                                              std::uint16_t id) {
-  Task<Result<Message>> udp = query_udp(env_.executor, server, packet, key, id);
-  Result<Message> answer = co_await with_timeout(*env_.clock, kTimeout, "DNS", std::move(udp));
+  Result<Message> answer = co_await with_timeout(*env_.clock, kTimeout, "DNS", query_udp(env_.executor, server, packet, key, id));
   if (!answer || !answer->truncated) co_return answer;
-  Task<Result<Message>> tcp = query_tcp(env_.executor, server, packet, key, id);
-  Result<Message> complete = co_await with_timeout(*env_.clock, kTimeout, "DNS", std::move(tcp));
+  Result<Message> complete = co_await with_timeout(*env_.clock, kTimeout, "DNS", query_tcp(env_.executor, server, packet, key, id));
   co_return complete ? std::move(complete) : std::move(answer);  // else the truncated response
 }
 

@@ -201,9 +201,8 @@ Task<void> EtcdElection::renew_while_leader() {
     co_await env_.clock->sleep_for(std::min(left, options_.lease / 3));
     const TimePoint begun = env_.clock->now();
     if (begun >= lease_expiry_) break;
-    Task<Result<Duration>> pending_call = renew(lease_);
     const auto ttl = co_await with_timeout(*env_.clock, lease_expiry_ - begun,
-                                           std::string("etcd's lease"), std::move(pending_call));
+                                           std::string("etcd's lease"), renew(lease_));
     if (ttl && *ttl <= Duration::zero()) break;
     if (ttl) lease_expiry_ = std::max(lease_expiry_, begun + *ttl);
     if (!ttl) log::warn("etcd", "failed to renew the leader lease", {{"error", ttl.error()}});
@@ -211,8 +210,7 @@ Task<void> EtcdElection::renew_while_leader() {
 }
 
 Task<void> EtcdElection::hold_leadership() {
-  Task<void> renewing = contain(env_, "leader-election", "lease", renew_while_leader());
-  co_await std::move(renewing);
+  co_await contain(env_, "leader-election", "lease", renew_while_leader());
   abandoned_lease_ = std::exchange(lease_, 0);
   log::warn("etcd", "leadership lost", {{"name", candidate_}});
   changed_.notify_all();

@@ -56,8 +56,7 @@ Task<Result<Revision>> EtcdLog::probe() {
 
 // While disconnected, etcd may have been wiped and refilled past our revision.
 Task<Result<void>> EtcdLog::check_instance() {
-  const RangeRequest request{codec_.keys.instance};
-  const auto response = co_await gateway_.probe(request);
+  const auto response = co_await gateway_.probe(RangeRequest{codec_.keys.instance});
   if (!response) co_return response.error();
   if (!response->kvs.empty() && response->kvs[0].value == instance_) co_return Result<void>();
   co_return mark_replaced("its data was deleted");
@@ -69,8 +68,7 @@ Task<Result<void>> EtcdLog::check_timeline() {
   if (!newest_) co_return Result<void>();
   const store::Record seen = *newest_;
   const std::string key = seen.erase ? codec_.keys.newest : codec_.keys.object(seen.item->key);
-  const RangeRequest request{key, "", next_revision_ - 1, 1, false};
-  SKIFF_CO_TRY(const auto response, co_await gateway_.range(request));
+  SKIFF_CO_TRY(const auto response, co_await gateway_.range(RangeRequest{key, "", next_revision_ - 1, 1, false}));
   if (!response.kvs.empty() && response.kvs[0].modified == seen.item->modified) {
     const KeyValue& found = response.kvs[0];
     const Result<store::Record> stored =
@@ -150,9 +148,7 @@ Task<Error> EtcdLog::watch_once() {
                               ? std::min(options_.health_interval, options_.request_timeout)
                               : options_.health_interval;
     // After a failover, a watch on the previous member may never deliver again.
-    auto reading =
-        race_for((*lines)->next(idle), gateway_.wait_for_endpoint_change(watched_endpoint_));
-    const auto read = co_await std::move(reading);
+    const auto read = co_await race_for((*lines)->next(idle), gateway_.wait_for_endpoint_change(watched_endpoint_));
     if (!read) co_return unavailable("the watch moves to another member");
     const Result<std::string>& line = *read;
     if (!line && line.error().code == Code::timeout) {
@@ -253,8 +249,7 @@ Task<void> EtcdLog::compaction_loop() {
 
 Task<Result<void>> EtcdLog::compact_once(Revision target) {
   const std::string& key = codec_.keys.compaction;
-  const RangeRequest request{key};
-  const auto marker = co_await gateway_.range(request);
+  const auto marker = co_await gateway_.range(RangeRequest{key});
   if (!marker) co_return marker.error();
   Revision expect = 0;
   if (!marker->kvs.empty()) {

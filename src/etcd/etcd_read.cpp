@@ -119,15 +119,13 @@ Task<Result<std::string>> read_cluster_id(Env env, EtcdOptions options) {
   Gateway gateway(env, options);
   SKIFF_CO_CHECK(co_await check_prefix_is_own(&gateway, options.prefix));
   const Keys keys(options.prefix);
-  const RangeRequest request{keys.cluster};
-  const auto response = co_await gateway.range(request);
+  const auto response = co_await gateway.range(RangeRequest{keys.cluster});
   if (!response) co_return response.error();
   co_return response->kvs.empty() ? std::string() : response->kvs[0].value;
 }
 
 Task<Result<bool>> EtcdLog::readable(Revision at) {
-  const RangeRequest request{codec_.keys.newest, "", at, 1, true};
-  const auto response = co_await gateway_.range(request);
+  const auto response = co_await gateway_.range(RangeRequest{codec_.keys.newest, "", at, 1, true});
   if (response) co_return true;
   if (response.error().code == Code::expired) co_return false;
   co_return response.error();
@@ -135,8 +133,7 @@ Task<Result<bool>> EtcdLog::readable(Revision at) {
 
 // etcd does not report its compacted revision, so probe which revisions are readable.
 Task<Result<void>> EtcdLog::refresh_compacted(Revision newest) {
-  const RangeRequest request{codec_.keys.compaction};
-  const auto marker = co_await gateway_.range(request);
+  const auto marker = co_await gateway_.range(RangeRequest{codec_.keys.compaction});
   if (!marker) co_return marker.error();
   Revision low = compacted_;
   if (!marker->kvs.empty()) low = std::max(low, to_revision(marker->kvs[0].value));
@@ -170,8 +167,7 @@ Task<Error> EtcdLog::as_expired(Error error) {
 Task<Result<std::vector<store::Record>>> EtcdLog::state(store::Range range, Revision at,
                                                         std::size_t limit) {
   if (at < compacted_) {
-    const Error error{Code::expired, ""};
-    co_return co_await as_expired(error);
+    co_return co_await as_expired(Error{Code::expired, ""});
   }
   auto listing = co_await list(std::move(range), at, limit);
   if (!listing) co_return co_await as_expired(listing.error());
@@ -194,8 +190,7 @@ Task<Result<Revision>> EtcdLog::newest_until(Revision until) {
 Task<Result<std::vector<store::Record>>> EtcdLog::history(store::Range range, Revision after,
                                                           Revision until, std::size_t limit) {
   if (after < compacted_) {
-    const Error error{Code::expired, ""};
-    co_return co_await as_expired(error);
+    co_return co_await as_expired(Error{Code::expired, ""});
   }
   const auto last = co_await newest_until(until);
   if (!last) co_return co_await as_expired(last.error());
@@ -216,8 +211,7 @@ Task<Result<std::vector<store::Record>>> EtcdLog::history(store::Range range, Re
 }
 
 Task<Result<store::Record>> EtcdLog::tombstone_at(Revision at) {
-  const RangeRequest request{codec_.keys.newest, "", at, 1, false};
-  const auto response = co_await gateway_.range(request);
+  const auto response = co_await gateway_.range(RangeRequest{codec_.keys.newest, "", at, 1, false});
   if (!response) co_return response.error();
   if (response->kvs.empty() || response->kvs[0].modified != at) {
     co_return Error{Code::not_found, "not deleted by skiff"};
@@ -230,8 +224,7 @@ Task<Result<store::Record>> EtcdLog::tombstone_at(Revision at) {
 Task<Result<std::vector<store::Record>>> EtcdLog::key_history(std::string key, Revision after,
                                                               Revision until) {
   const std::string name = codec_.keys.object(key);
-  const RangeRequest request{name, "", until, 1, true};
-  const auto current = co_await gateway_.range(request);
+  const auto current = co_await gateway_.range(RangeRequest{name, "", until, 1, true});
   if (!current) co_return current.error();
   if (current->kvs.empty()) co_return Error{Code::not_found, ""};
   std::vector<store::Record> out;

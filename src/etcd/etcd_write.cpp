@@ -121,8 +121,7 @@ void EtcdLog::fail_waiting(const Error& error) {
 
 Task<Result<EtcdLog::KeyState>> EtcdLog::read_key(std::string key, bool with_value) {
   const std::string name = codec_.keys.object(key);
-  const RangeRequest request{name, "", 0, 1, !with_value};
-  const auto response = co_await gateway_.range(request);
+  const auto response = co_await gateway_.range(RangeRequest{name, "", 0, 1, !with_value});
   if (!response) co_return response.error();
   KeyState known;
   if (response->kvs.empty()) co_return known;

@@ -123,9 +123,8 @@ Task<Result<std::string>> LineReader::next(Duration idle) {
     if (buffer_.size() > kMaxResponseBytes) {
       co_return Error{Code::too_large, "etcd's response is malformed: unterminated message"};
     }
-    Task<Result<void>> filling = fill();
     const auto filled =
-        co_await with_timeout(clock_, idle, std::string("etcd's watch"), std::move(filling));
+        co_await with_timeout(clock_, idle, std::string("etcd's watch"), fill());
     if (!filled && !ended_ && buffer_.size() == searched_) co_return filled.error();
   }
 }
@@ -261,8 +260,7 @@ Task<Gateway::Attempt> Gateway::authenticate_and_send(std::string path, std::str
       co_return out;
     }
   }
-  auto sending = send(std::move(path), std::move(body), limit);
-  auto response = co_await std::move(sending);
+  auto response = co_await send(std::move(path), std::move(body), limit);
   if (!response) {
     out.rejection = unreachable(response.error());
     out.transport_failed = out.rejection.transient;

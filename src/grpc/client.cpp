@@ -154,8 +154,7 @@ Task<Result<void>> connect_unix(asio::local::stream_protocol::socket* socket, st
 Task<Result<std::unique_ptr<ClientCall>>> begin(Env env, std::string path, std::string method,
                                                 std::string request, Duration timeout) {
   asio::local::stream_protocol::socket socket(env.executor);
-  auto connecting = connect_unix(&socket, std::move(path));
-  SKIFF_CO_CHECK(co_await std::move(connecting));
+  SKIFF_CO_CHECK(co_await connect_unix(&socket, std::move(path)));
   auto call = std::make_unique<ClientCall>(std::move(socket), std::move(request));
   const CallHeaders headers;
   SKIFF_CO_CHECK(call->begin(method, timeout, headers));
@@ -174,8 +173,7 @@ Task<Result<std::string>> unary_response(ClientCall* call) {
 Task<Result<std::string>> call_once(Env env, std::string socket, std::string method,
                                     std::string request, Duration timeout,
                                     std::size_t max_response) {
-  auto beginning = begin(env, std::move(socket), std::move(method), std::move(request), timeout);
-  SKIFF_CO_TRY(const auto call, co_await std::move(beginning));
+  SKIFF_CO_TRY(const auto call, co_await begin(env, std::move(socket), std::move(method), std::move(request), timeout));
   call->set_max_response(max_response);
   co_return co_await unary_response(call.get());
 }
@@ -196,8 +194,7 @@ Task<Result<std::string>> call(Env env, std::string socket, std::string method, 
 
 Task<bool> is_listening(Env env, std::string socket) {
   asio::local::stream_protocol::socket connection(env.executor);
-  auto connecting = connect_unix(&connection, std::move(socket));
-  const Result<void> connected = co_await std::move(connecting);
+  const Result<void> connected = co_await connect_unix(&connection, std::move(socket));
   co_return connected.has_value();
 }
 
@@ -213,9 +210,7 @@ Task<Result<std::string>> call_over_tcp(asio::ip::tcp::socket socket, CallHeader
 
 Task<Result<std::unique_ptr<Stream>>> open_stream(Env env, std::string socket, std::string method,
                                                   std::string request) {
-  auto beginning =
-      begin(env, std::move(socket), std::move(method), std::move(request), Duration::zero());
-  SKIFF_CO_TRY(auto call, co_await std::move(beginning));
+  SKIFF_CO_TRY(auto call, co_await begin(env, std::move(socket), std::move(method), std::move(request), Duration::zero()));
   co_return std::unique_ptr<Stream>(std::move(call));
 }
 

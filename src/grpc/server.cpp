@@ -85,8 +85,7 @@ class ServerConnection final : private StreamEvents {
     }
     SKIFF_CO_TRY(auto request, take_message(call->input, kMaxMessage));
     if (!request) co_return Error{Code::bad_request, "the request message is missing"};
-    auto work = method->second(std::move(*request));
-    co_return co_await std::move(work);
+    co_return co_await method->second(std::move(*request));
   }
 
   Task<Result<void>> handle_stream(std::int32_t stream) {

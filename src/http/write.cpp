@@ -161,8 +161,7 @@ bool should_compress(const Response& response) noexcept {
 
 Task<void> compress(BlockingPool* pool, Response* response) {
   Buffers body = std::move(response->body);
-  auto work = [body = std::move(body)] { return gzip(body); };
-  std::string compressed = co_await pool->run(std::move(work));
+  std::string compressed = co_await pool->run([body = std::move(body)] { return gzip(body); });
   response->body.clear();
   response->body.emplace_back(std::move(compressed));
   response->headers.set("Content-Encoding", "gzip");

@@ -275,8 +275,7 @@ class Kubelet::Impl {
   }
 
   Task<Result<void>> forget_terminal_state(std::string uid) {
-    auto remove = [&root = options_.root_dir, &uid] { return remove_terminal_state(root, uid); };
-    co_return co_await env_.blocking->run(std::move(remove));
+    co_return co_await env_.blocking->run([&root = options_.root_dir, &uid] { return remove_terminal_state(root, uid); });
   }
 
   // Unprepares the ResourceClaims of an orphaned pod, retrying until that succeeds.
@@ -405,8 +404,7 @@ class Kubelet::Impl {
       ensure_worker(pod->second).adopt(sandbox, containers);
     }
     // Their processes may be blocked on a hung mount. remove_leftovers() takes over what remains.
-    Task<void> removing = remove_orphans(std::move(orphans));
-    co_await race(std::move(removing), env_.clock->sleep_for(kOrphanTimeout));
+    co_await race(remove_orphans(std::move(orphans)), env_.clock->sleep_for(kOrphanTimeout));
     const std::set<std::string> with_leftovers = co_await pods_with_leftovers();
     for (const std::string& uid : with_leftovers) {
       if (selected(uid) && !known.contains(uid))
@@ -434,17 +432,15 @@ class Kubelet::Impl {
       co_await env_.blocking->run(std::move(forget));
       co_return;
     }
-    auto prune = [&root = options_.root_dir, &uids] {
+    co_await env_.blocking->run([&root = options_.root_dir, &uids] {
       prune_terminal_states(root, uids);
       remove_pod_logs(root, [&](const std::string& uid) { return !uids.contains(uid); });
-    };
-    co_await env_.blocking->run(std::move(prune));
+    });
   }
 
   Task<std::set<std::string>> pods_with_leftovers() {
     const std::vector<std::string> with_volumes = co_await volumes_.pods_with_directories();
-    auto list = [&root = options_.root_dir] { return pods_with_terminal_state(root); };
-    std::set<std::string> uids = co_await env_.blocking->run(std::move(list));
+    std::set<std::string> uids = co_await env_.blocking->run([&root = options_.root_dir] { return pods_with_terminal_state(root); });
     uids.insert(with_volumes.begin(), with_volumes.end());
     for (const runtime::SandboxStatus& s : runtime_.list_sandboxes()) uids.insert(s.config.uid);
     co_return uids;

@@ -122,8 +122,7 @@ Task<Result<void>> ApiServerEndpoints::sync(std::vector<std::string> members,
   std::vector<std::string> others = usable_endpoints(std::move(members), own_url_);
   std::erase(others, own_url_);
   const ReadinessQuery query;
-  auto probing = probe_servers(&peers_, others, query);
-  const std::vector<Readiness> results = co_await std::move(probing);
+  const std::vector<Readiness> results = co_await probe_servers(&peers_, others, query);
   const std::vector<std::string> current = published_servers(registry_);
   const std::set<std::string> failed_before = std::exchange(failed_, {});
   std::vector<std::string> wanted(1, advertised.of(own_url_));

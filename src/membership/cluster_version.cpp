@@ -45,8 +45,7 @@ Task<Result<void>> add_agent_versions(registry::Registry* registry,
   registry::DirectClient client(*registry, registry::master_user("skiff:upgrade"));
   const client::Resource<api::corev1::Node> nodes(client);
   const std::string all_namespaces;
-  auto listing = nodes.list(all_namespaces);
-  SKIFF_CO_TRY(const auto list, co_await std::move(listing));
+  SKIFF_CO_TRY(const auto list, co_await nodes.list(all_namespaces));
   const std::vector<MemberVersion> servers = *members;
   for (const auto& node : list.items) {
     const std::string& release = node->status().node_info().kubelet_version();
@@ -76,8 +75,7 @@ Task<Result<void>> adopt_cluster_version(Clock* clock, store::Store* store,
                                          ClusterMembership* membership) {
   SKIFF_CO_TRY(const store::Page first, store->range(store::Range(), 1));
   while (first.items.empty()) {
-    auto raising = raise_cluster_version(store, ClusterVersions::supported().newest);
-    const Result<void> raised = co_await std::move(raising);
+    const Result<void> raised = co_await raise_cluster_version(store, ClusterVersions::supported().newest);
     if (raised) break;
     // The first server of a Raft cluster may not have elected itself yet.
     if (store->leader_role() != store::LeaderRole::none) co_return raised;
@@ -126,8 +124,7 @@ Task<Result<std::vector<MemberVersion>>> list_member_versions(http::Client* peer
     MemberVersion member{MemberVersion::Role::server, server["name"].as_string(),
                          server["version"].as_string(), ClusterVersions::supported()};
     if (!server["self"].as_bool()) {
-      auto asking = request_versions(peers, member.name, server["address"].as_string());
-      member.supported = co_await std::move(asking);
+      member.supported = co_await request_versions(peers, member.name, server["address"].as_string());
     }
     members.push_back(std::move(member));
   }

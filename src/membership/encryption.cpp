@@ -190,8 +190,7 @@ Task<Result<void>> Encryption::initialize(store::Store* store) const {
       co_await clock_->sleep_for(100ms);
     } else if (!store->get(store::kDataKeysKey)) {
       SKIFF_CO_TRY(std::string record, create_record("", node_name_));
-      auto committing = commit_key_record(store, std::move(record), 0);
-      const Result<void> created = co_await std::move(committing);
+      const Result<void> created = co_await commit_key_record(store, std::move(record), 0);
       if (!created && created.error().code != Code::already_exists) co_return created;
     }
   }

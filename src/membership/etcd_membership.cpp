@@ -64,9 +64,7 @@ Task<Result<void>> EtcdMembership::prepare() {
   }
   std::vector<std::string> servers(1, options_.server);
   process::JoinWait wait(options_.data_dir);
-  auto resolving =
-      resolve_join_token(env_, std::move(servers), options_.token, JoinRole::server, &wait);
-  SKIFF_CO_TRY(options_.token, co_await std::move(resolving));
+  SKIFF_CO_TRY(options_.token, co_await resolve_join_token(env_, std::move(servers), options_.token, JoinRole::server, &wait));
   SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options_.token));
   bool same = token.cluster_id == cluster;
   if (!same && !cluster.empty()) {  // the CA may have been rotated
@@ -130,8 +128,7 @@ Task<void> EtcdMembership::reconcile_endpoints() {
           std::make_shared<LeadershipTerm>(registry_->store(), election_.get());
       const auto all = co_await election_->candidates();
       if (all) {
-        auto syncing = endpoints.sync(addresses_of(*all), advertised_by(*all), term);
-        co_await std::move(syncing);
+        co_await endpoints.sync(addresses_of(*all), advertised_by(*all), term);
       }
       co_await env_.clock->sleep_for(ApiServerEndpoints::kSyncPeriod);
     }

@@ -266,8 +266,7 @@ Task<Result<api::Value>> request_unverified(Env env, std::string server, std::st
 }
 
 Task<Result<api::Value>> request_ca(Env env, std::string server, std::string cluster_id) {
-  auto fetching = request_unverified(env, server, kCaPath);
-  SKIFF_CO_TRY(const api::Value claimed, co_await std::move(fetching));
+  SKIFF_CO_TRY(const api::Value claimed, co_await request_unverified(env, server, kCaPath));
   const auto certificate = find_certificate(claimed["ca"].as_string(), cluster_id);
   if (!certificate) {
     co_return Error{Code::unauthorized, "cannot join: the server at " + server +
@@ -311,8 +310,7 @@ Task<Result<void>> join_cluster(Env env, process::ServerOptions options, std::st
   request.body = api::to_json(body);
   SKIFF_CO_TRY(const api::Value response,
                co_await send_join_request(env, &client, std::move(request)));
-  const auto save = [&] { return save_keys(options, response, token, *encryption); };
-  co_return co_await env.blocking->run(save);
+  co_return co_await env.blocking->run([&] { return save_keys(options, response, token, *encryption); });
 }
 
 }  // namespace skiff::membership

@@ -97,8 +97,7 @@ Task<void> KeyRotation::repeat(Step step) {
     store::WatchOptions options;
     options.range = store::Range::key(store::kDataKeysKey);
     const auto watch = store_.watch(std::move(options));
-    Task<Result<Progress>> running = (this->*step)();
-    const Result<Progress> progress = co_await std::move(running);
+    const Result<Progress> progress = co_await (this->*step)();
     if (progress) {
       logged.clear();
     } else if (store_.leader_role() != store::LeaderRole::none &&
@@ -111,8 +110,7 @@ Task<void> KeyRotation::repeat(Step step) {
     if (watch && progress && *progress == Progress::done) {
       events = co_await (*watch)->next();
     } else if (watch) {
-      auto waiting = race_for((*watch)->next(), env_.clock->sleep_for(backoff.next()));
-      events = co_await std::move(waiting);
+      events = co_await race_for((*watch)->next(), env_.clock->sleep_for(backoff.next()));
       if (!events) continue;
     }
     backoff.reset();
@@ -129,8 +127,7 @@ Task<Result<void>> KeyRotation::update(Change change) {
     KeyRecord record = stored;
     SKIFF_CO_CHECK(change(record));
     if (record == stored) co_return Result<void>();
-    auto committing = commit_key_record(&store_, record.to_json(), stored.revision);
-    const Result<void> committed = co_await std::move(committing);
+    const Result<void> committed = co_await commit_key_record(&store_, record.to_json(), stored.revision);
     if (committed || committed.error().code != Code::conflict) co_return committed;
     co_await env_.clock->sleep_for(kPageDelay);  // the other write may not be visible yet
   }
@@ -168,8 +165,7 @@ Task<Result<void>> KeyRotation::rotate_root_key() {
   SKIFF_CO_CHECK(co_await store_.barrier());
   const pki::EncryptionKeys key = pki::EncryptionKeys::generate(*env_.random);
   SKIFF_CO_CHECK(co_await add_root_key(key));
-  auto updating = update([&](KeyRecord& record) { return propose(record, key); });
-  co_return co_await std::move(updating);
+  co_return co_await update([&](KeyRecord& record) { return propose(record, key); });
 }
 
 Task<Result<void>> KeyRotation::reload() {
@@ -224,7 +220,7 @@ Task<Result<api::Value>> KeyRotation::status() {
 Task<Result<void>> KeyRotation::prepare_join(std::string name, std::vector<std::string> root_keys,
                                              bool accepts_generated) {
   const bool receives = accepts_generated && encryption_.source() == Encryption::Source::generated;
-  auto updating = update([&](KeyRecord& record) -> Result<void> {
+  co_return co_await update([&](KeyRecord& record) -> Result<void> {
     if (!receives && std::ranges::count(root_keys, record.root_key) == 0) {
       return Error{Code::conflict,
                    fmt::format("the new server lacks the root key {}; set --encryption-keys or "
@@ -236,7 +232,6 @@ Task<Result<void>> KeyRotation::prepare_join(std::string name, std::vector<std::
     if (earlier != record.servers.end()) earlier->second.next_root_key.clear();
     return {};
   });
-  co_return co_await std::move(updating);
 }
 
 Result<std::string> KeyRotation::next_root_key() const {
@@ -269,8 +264,7 @@ void KeyRotation::report(KeyRecord& record, const pki::EncryptionKeys& keys) con
 Task<Result<KeyRotation::Progress>> KeyRotation::follow() {
   const auto lock = co_await root_keys_mutex_.lock();
   if (!reported_) {
-    auto proposing = update([this](KeyRecord& r) { return propose(r, encryption_.root_keys()); });
-    SKIFF_CO_CHECK(co_await std::move(proposing));
+    SKIFF_CO_CHECK(co_await update([this](KeyRecord& r) { return propose(r, encryption_.root_keys()); }));
     reported_ = true;
   }
   SKIFF_CO_TRY(const KeyRecord seen, KeyRecord::read(store_));
@@ -282,8 +276,7 @@ Task<Result<KeyRotation::Progress>> KeyRotation::follow() {
       co_return unavailable(
           fmt::format("the next root key {} is missing in {}", next, encryption_.origin()));
     }
-    auto fetching = fetch_root_key(next);
-    SKIFF_CO_CHECK(co_await std::move(fetching));
+    SKIFF_CO_CHECK(co_await fetch_root_key(next));
     co_return Progress::waiting;
   }
   auto reporting = update([&](KeyRecord& record) {
@@ -296,16 +289,13 @@ Task<Result<KeyRotation::Progress>> KeyRotation::follow() {
 
 // Also adds them to the keys in memory: the store may be waiting for one.
 Task<Result<pki::EncryptionKeys>> KeyRotation::read_root_keys() {
-  auto read = [encryption = encryption_] { return encryption.read_root_keys(); };
-  auto reading = reads_.run("read the root keys", 1min, std::move(read));
-  SKIFF_CO_TRY(pki::EncryptionKeys keys, co_await std::move(reading));
+  SKIFF_CO_TRY(pki::EncryptionKeys keys, co_await reads_.run("read the root keys", 1min, [encryption = encryption_] { return encryption.read_root_keys(); }));
   encryption_.set_root_keys(keys.with(encryption_.root_keys()));
   co_return keys;
 }
 
 Task<Result<void>> KeyRotation::add_root_key(pki::EncryptionKeys key) {
-  const auto add = [&] { return encryption_.add_root_keys(key); };
-  co_return co_await env_.blocking->run(add);
+  co_return co_await env_.blocking->run([&] { return encryption_.add_root_keys(key); });
 }
 
 // The key must not pass through the store, where the holder of the old one could read it.
@@ -348,10 +338,9 @@ Task<Result<KeyRotation::Progress>> KeyRotation::lead() {
   }
   // A server that is admitted after this gets its keys from one that has reported in `stored`.
   SKIFF_CO_TRY(const std::set<std::string> servers, co_await server_names());
-  auto updating = update([&](KeyRecord& record) {
+  SKIFF_CO_CHECK(co_await update([&](KeyRecord& record) {
     return record.revision == stored.revision ? plan(record, servers) : Result<void>();
-  });
-  SKIFF_CO_CHECK(co_await std::move(updating));
+  }));
   co_return Progress::waiting;
 }
 

@@ -188,8 +188,7 @@ Task<Result<void>> select_release(Env env, store::Store* store,
     SKIFF_CO_CHECK(apply_emulation(target));  // a wrong gate must not leave the cluster moved
     SKIFF_CO_TRY(const bool stays, needs_no_move(*store, options->node_name, target.release));
     if (!stays) {
-      auto moving = move_cluster(env, store, options->node_name, target);
-      SKIFF_CO_CHECK(co_await std::move(moving));
+      SKIFF_CO_CHECK(co_await move_cluster(env, store, options->node_name, target));
     }
   }
   co_return apply_emulation(target);

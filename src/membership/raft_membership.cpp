@@ -164,9 +164,7 @@ Task<Result<void>> RaftMembership::prepare() {
   }
   std::vector<std::string> servers(1, options_.server);
   process::JoinWait wait(options_.data_dir);
-  auto resolving =
-      resolve_join_token(env_, std::move(servers), options_.token, JoinRole::server, &wait);
-  SKIFF_CO_TRY(options_.token, co_await std::move(resolving));
+  SKIFF_CO_TRY(options_.token, co_await resolve_join_token(env_, std::move(servers), options_.token, JoinRole::server, &wait));
   // Persist the ID before joining, so that a retry after a lost response uses the same ID.
   SKIFF_CO_CHECK(me_.write(options_.data_dir));
   const Result<void> joined = co_await join_cluster(env_, options_, std::to_string(me_.id));
@@ -438,15 +436,12 @@ Task<Result<void>> RaftMembership::admit(ServerRecord record) {
   SKIFF_CO_CHECK(co_await store.barrier());
   SKIFF_CO_CHECK(check_joining_server(record));
   const auto existing = store.get(std::string(kServerRecords) + record.name);
-  auto claiming = write_record(record, existing ? (*existing)->modified : 0);
-  SKIFF_CO_TRY(const store::Revision claimed, co_await std::move(claiming));
-  raft::Server server{id, record.address, raft::Role::standby};
-  const Result<void> added = co_await log_->add(std::move(server));
+  SKIFF_CO_TRY(const store::Revision claimed, co_await write_record(record, existing ? (*existing)->modified : 0));
+  const Result<void> added = co_await log_->add(raft::Server{id, record.address, raft::Role::standby});
   if (!added) co_return with_retry_cause(added.error());
   // Until now, another joining server of this name could take the record for a leftover and replace
   // it. Writing it again makes exactly one of the two fail.
-  auto confirming = write_record(record, claimed);
-  const auto confirmed = co_await std::move(confirming);
+  const auto confirmed = co_await write_record(record, claimed);
   if (confirmed) co_return Result<void>();
   if (confirmed.error().code != Code::conflict) co_return confirmed.error();
   const std::vector<ServerRecord> records = server_records(store);
@@ -461,8 +456,7 @@ Task<Result<void>> RaftMembership::admit(ServerRecord record) {
 Task<Result<void>> RaftMembership::remove(std::string name) {
   const TimePoint deadline = env_.clock->now() + kRemovalTimeout;
   for (std::optional<raft::Id> id;;) {
-    auto removing = try_remove(name, &id);
-    const Result<void> done = co_await std::move(removing);
+    const Result<void> done = co_await try_remove(name, &id);
     if (done || (record_removal() && name == me_.name)) co_return Result<void>();
     const Code code = done.error().code;
     const bool refused = code == Code::invalid || code == Code::not_found;

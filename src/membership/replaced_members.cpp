@@ -38,8 +38,7 @@ Task<void> find_replaced_members(Env env, raft::RaftLog* log, std::string cluste
     for (const raft::PeerStatus& member : status.servers) {
       if (follows || member.self || member.last_contact.value_or(kPeriod) < kPeriod) continue;
       const std::string& address = member.server.address;
-      auto asking = serves_another_cluster(env, address, cluster);
-      const bool replaced = co_await std::move(asking);
+      const bool replaced = co_await serves_another_cluster(env, address, cluster);
       if (!replaced) continue;
       found.push_back(address);
       if (std::ranges::count(*addresses, address) > 0) continue;

@@ -50,8 +50,7 @@ DerivedToken derive_token(const std::string& key, const std::string& cluster_id,
 }
 
 Task<std::string> derive_cluster_key(Env env, std::string secret, std::string salt) {
-  const auto derive = [&] { return pki::derive_key(secret, "skiff join " + salt); };
-  co_return co_await env.blocking->run(derive);
+  co_return co_await env.blocking->run([&] { return pki::derive_key(secret, "skiff join " + salt); });
 }
 
 client::Ref shared_token_ref(JoinRole role) {
@@ -89,8 +88,7 @@ Task<Result<void>> write_shared_token(Env env, client::Client* client, JoinRole 
         "must differ for servers and agents");
   }
   const std::string salt = env.random->uuid();
-  Task<std::string> deriving = derive_cluster_key(env, secret, salt);
-  const std::string key = co_await std::move(deriving);
+  const std::string key = co_await derive_cluster_key(env, secret, salt);
   api::Value document =
       token_secret(derive_token(key, "", role).token, kSharedTokenExpiry, "pre-shared token", role);
   const auto edit = api::edit<api::corev1::Secret>(document);
@@ -142,8 +140,7 @@ std::optional<SharedToken> parse_shared_token(std::string_view text) {
 Task<Result<std::string>> verify_proofs(Env env, std::string server, SharedToken token,
                                         JoinRole role) {
   const std::string context = "cannot join at " + server;
-  auto fetching = request_unverified(env, server, SharedTokens::kPath);
-  SKIFF_CO_TRY(const api::Value proofs, co_await std::move(fetching));
+  SKIFF_CO_TRY(const api::Value proofs, co_await request_unverified(env, server, SharedTokens::kPath));
   std::string ca_pem = proofs["ca"].as_string();
   if (!token.cluster_id.empty()) {
     // After a CA rotation, the proofs are for a newer CA than the token's.
@@ -155,8 +152,7 @@ Task<Result<std::string>> verify_proofs(Env env, std::string server, SharedToken
   for (const JoinRole offered : {role, other_role(role)}) {
     const api::Value offer = proofs[shared_token_id(offered)];
     if (!offer.is_object()) continue;
-    Task<std::string> deriving = derive_cluster_key(env, token.secret, offer["salt"].as_string());
-    const std::string key = co_await std::move(deriving);
+    const std::string key = co_await derive_cluster_key(env, token.secret, offer["salt"].as_string());
     const DerivedToken derived = derive_token(key, ca->fingerprint(), offered);
     if (!pki::constant_time_equal(derived.proof, offer["proof"].as_string())) continue;
     if (offered == JoinRole::server || role == JoinRole::agent) co_return derived.token.to_string();
@@ -179,8 +175,7 @@ Task<Result<std::string>> resolve_join_token(Env env, std::vector<std::string> s
   const std::optional<SharedToken> shared = parse_shared_token(token);
   if (!shared) co_return token;
   for (std::size_t attempt = 0;; ++attempt) {
-    auto verifying = verify_proofs(env, servers[attempt % servers.size()], *shared, role);
-    Result<std::string> resolved = co_await std::move(verifying);
+    Result<std::string> resolved = co_await verify_proofs(env, servers[attempt % servers.size()], *shared, role);
     const Code code = resolved ? Code::internal : resolved.error().code;
     if (code != Code::unavailable && code != Code::timeout && code != Code::too_many_requests) {
       co_return resolved;
@@ -196,8 +191,7 @@ Task<Result<void>> rotate_shared_token(Env env, client::Client* client, JoinRole
                                        std::string secret) {
   const client::Ref ref = shared_token_ref(role);
   SKIFF_CO_TRY(const api::ObjectPtr current, co_await get_if_present(client, ref));
-  auto writing = write_shared_token(env, client, role, secret, current);
-  SKIFF_CO_CHECK(co_await std::move(writing));
+  SKIFF_CO_CHECK(co_await write_shared_token(env, client, role, secret, current));
   co_return co_await record_shared_token(client, role);
 }
 
@@ -221,8 +215,7 @@ Task<Result<void>> SharedTokens::store_first_token(JoinRole role) {
   SKIFF_CO_TRY(const api::ObjectPtr recorded, co_await get_if_present(&client, record));
   if (recorded) co_return Result<void>();
   if (!current) {
-    auto writing = write_shared_token(env_, &client, role, secret, nullptr);
-    SKIFF_CO_CHECK(co_await std::move(writing));
+    SKIFF_CO_CHECK(co_await write_shared_token(env_, &client, role, secret, nullptr));
   }
   co_return co_await record_shared_token(&client, role);
 }

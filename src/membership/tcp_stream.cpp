@@ -27,9 +27,8 @@ Task<Result<std::unique_ptr<TcpStream>>> TcpStream::connect(Env env, std::string
   boost::system::error_code ec;
   const auto address = asio::ip::make_address(host, ec);
   if (ec) co_return Error{Code::bad_request, "\"" + host + "\" is not a valid IP address"};
-  auto connecting = connect_to(env.executor, tcp::endpoint(address, port));
   co_return co_await with_timeout(*env.clock, timeout, std::string("connecting"),
-                                  std::move(connecting));
+                                  connect_to(env.executor, tcp::endpoint(address, port)));
 }
 
 Task<Result<std::size_t>> TcpStream::read_some(std::span<char> into) {

@@ -101,8 +101,7 @@ Task<void> TunnelClient::maintain_idle_connection(TaskGroup* group) {
     }
     log::debug("membership", "failed to open a tunnel to the server",
                {{"server", options_.server}, {"error", target.error()}});
-    auto delay = env_.clock->sleep_for(backoff.next());
-    co_await race(std::move(delay), tls_changed_.wait());
+    co_await race(env_.clock->sleep_for(backoff.next()), tls_changed_.wait());
   }
 }
 

@@ -129,8 +129,7 @@ Task<void> TunnelServer::monitor(std::string name, std::shared_ptr<TunneledNode>
   for (Backoff backoff(kMinProbeInterval, kMaxProbeInterval);;) {
     co_await env_.clock->sleep_for(backoff.next());
     tunneled->peer = preferred_source(name, tunneled->peer);
-    auto probe = reachable(name, tunneled->peer);
-    const bool direct = co_await std::move(probe);
+    const bool direct = co_await reachable(name, tunneled->peer);
     const bool was_direct = std::exchange(tunneled->direct, direct);
     if (tunneled->idle_connections.empty()) {
       if (env_.clock->now() >= tunneled->last_active + kNextConnectionTimeout) break;
@@ -188,8 +187,7 @@ Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange)
     while (!s->client && !at->removed) co_await s->taken.wait();
   };
   auto closing = wait_for_close(*stream);
-  auto taking = taken(&idle, tunneled.get());
-  co_await race(std::move(closing), std::move(taking));
+  co_await race(std::move(closing), taken(&idle, tunneled.get()));
   if (!idle.client) co_return;
   http::Buffers destination;
   destination.emplace_back(idle.client->listener->target + "\n");
@@ -254,8 +252,7 @@ Task<void> TunnelServer::remove_when_unused(std::shared_ptr<Listener> listener) 
     while (listener->connections > 0) co_await listener->changed.wait();
     if (listener->expected == 0 || env_.clock->now() >= listener->expected_until) break;
     auto connected = all_connected(listener.get());
-    auto timeout = env_.clock->sleep_until(listener->expected_until);
-    co_await race(std::move(connected), std::move(timeout));
+    co_await race(std::move(connected), env_.clock->sleep_until(listener->expected_until));
   }
   listeners_.erase({listener->node, listener->target});
 }
@@ -276,8 +273,7 @@ Task<void> TunnelServer::assign_idle_connection(std::unique_ptr<Connection> conn
       co_return;
     }
     auto available = wait_for_idle(tunneled.get());
-    auto timeout = env_.clock->sleep_until(deadline);
-    co_await race(std::move(available), std::move(timeout));
+    co_await race(std::move(available), env_.clock->sleep_until(deadline));
   }
   IdleConnection* idle = tunneled->idle_connections.front();
   tunneled->idle_connections.pop_front();

@@ -161,16 +161,14 @@ struct CniNetwork::State {
   State(Env e, CniOptions o) : env(e), options(std::move(o)), stale_added(env.executor) {}
 
   Task<void> poll_config() {
-    auto load = [this] { return load_config(options); };
-    const Result<Value> config = co_await threads.run(std::move(load));
+    const Result<Value> config = co_await threads.run([this] { return load_config(options); });
     failure = config ? "" : config.error().message;
   }
 
   Task<Result<void>> detach(std::string id) {
     const OperationGuard operation(busy, id);
     if (!operation.acquired()) co_return busy_error(id);
-    auto remove = [this, id] { return PluginChain(options, id).remove(); };
-    const Result<void> done = co_await threads.run(std::move(remove));
+    const Result<void> done = co_await threads.run([this, id] { return PluginChain(options, id).remove(); });
     if (done) {
       stale.erase(id);
     } else if (stale.insert(id).second) {
@@ -204,8 +202,7 @@ CniNetwork::CniNetwork(Env env, CniOptions options)
 CniNetwork::~CniNetwork() = default;
 
 Task<void> CniNetwork::open(std::set<std::string> live) {
-  auto list = [this] { return list_sorted(state_->options.state_dir); };
-  const std::vector<std::string> ids = co_await state_->threads.run(std::move(list));
+  const std::vector<std::string> ids = co_await state_->threads.run([this] { return list_sorted(state_->options.state_dir); });
   for (const std::string& id : ids) {
     const bool is_temporary = id.find('.') != std::string::npos;
     if (!is_temporary && !live.contains(id)) state_->stale.insert(id);
@@ -216,10 +213,9 @@ Task<void> CniNetwork::open(std::set<std::string> live) {
 void CniNetwork::start(TaskGroup& group) { group.spawn("abandoned sandboxes", state_->sweep()); }
 
 Task<bool> CniNetwork::has_record(std::string sandbox_id) {
-  auto exists = [path = state_->options.state_dir + "/" + sandbox_id] {
+  co_return co_await state_->env.blocking->run([path = state_->options.state_dir + "/" + sandbox_id] {
     return ::access(path.c_str(), F_OK) == 0;
-  };
-  co_return co_await state_->env.blocking->run(std::move(exists));
+  });
 }
 
 bool CniNetwork::ready() const noexcept { return state_->failure.empty(); }
@@ -242,10 +238,9 @@ Task<Result<PodAddress>> CniNetwork::attach(Sandbox sandbox) {
   request_record.set("netns", sandbox.netns_path);
   request_record.set("arguments", cni::arguments(sandbox));
   request_record.set("capabilities", cni::capabilities(sandbox, state_->options.host_ports));
-  auto add = [this, &sandbox, &request_record] {
+  co_return co_await state_->threads.run([this, &sandbox, &request_record] {
     return PluginChain(state_->options, sandbox.id).add(request_record);
-  };
-  co_return co_await state_->threads.run(std::move(add));
+  });
 }
 
 Task<Result<void>> CniNetwork::detach(std::string sandbox_id) {

@@ -96,8 +96,7 @@ struct ExtensibleNetwork::State {
 
 Task<Result<void>> ExtensibleNetwork::State::install() {
   const Mutex::Lock lock = co_await installing.lock();
-  auto work = [o = options] { return install_plugin(o); };
-  Result<void> done = co_await env.blocking->run(std::move(work));
+  Result<void> done = co_await env.blocking->run([o = options] { return install_plugin(o); });
   if (done && !acceptor.is_open()) done = listen();
   if (!done && done.error().message != failure) {
     log::warn("network", "failed to install the CNI plugin", {{"error", done.error()}});
@@ -234,8 +233,7 @@ ExtensibleNetwork::ExtensibleNetwork(Env env, client::InformerFactory& informers
 ExtensibleNetwork::~ExtensibleNetwork() = default;
 
 Task<void> ExtensibleNetwork::open(std::set<std::string> live) {
-  auto inspect = [o = state_->options] { return has_plugin_config(o.cni.config_dir, o.socket); };
-  const bool installed = co_await state_->env.blocking->run(std::move(inspect));
+  const bool installed = co_await state_->env.blocking->run([o = state_->options] { return has_plugin_config(o.cni.config_dir, o.socket); });
   state_->needed = state_->needed || installed;
   if (state_->needed) co_await state_->activate(std::move(live));
 }
@@ -258,8 +256,7 @@ Task<Result<PodAddress>> ExtensibleNetwork::attach(Sandbox sandbox) {
     constexpr Duration kReadyTimeout = 10s;
     SKIFF_CO_CHECK(
         co_await with_timeout(*state_->env.clock, kReadyTimeout, "pod network", wait_ready()));
-    Task<Result<void>> running = state_->run_plugins(sandbox);
-    SKIFF_CO_CHECK(co_await std::move(running));
+    SKIFF_CO_CHECK(co_await state_->run_plugins(sandbox));
   }
   co_return co_await state_->builtin.attach(std::move(sandbox));
 }

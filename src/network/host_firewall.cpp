@@ -56,8 +56,7 @@ struct HostFirewall::State {
     for (;;) {
       const nft::Check check = co_await watcher.next();
       if (check != nft::Check::contents) continue;
-      auto work = [traffic = current_traffic()] { return firewall::configure(traffic); };
-      Result<firewall::Report> found = co_await env.blocking->run(std::move(work));
+      Result<firewall::Report> found = co_await env.blocking->run([traffic = current_traffic()] { return firewall::configure(traffic); });
       watcher.checked(std::max(kMinSize, found ? found->rules : 0), "");
       if (!found) {
         log::warn("network", "failed to inspect the host firewall", {{"error", found.error()}});
@@ -77,8 +76,7 @@ struct HostFirewall::State {
   // iptables-legacy has no generation number.
   Task<void> watch_legacy() {
     for (bool failed = false;;) {
-      auto work = [traffic = current_traffic()] { return firewall::configure_legacy(traffic); };
-      const Result<void> done = co_await env.blocking->run(std::move(work));
+      const Result<void> done = co_await env.blocking->run([traffic = current_traffic()] { return firewall::configure_legacy(traffic); });
       if (!done && !failed) {
         log::warn("network", "failed to allow pod traffic in iptables-legacy",
                   {{"error", done.error()}});
@@ -106,8 +104,7 @@ struct HostFirewall::State {
     const api::NamespacedName key{"", node_name};
     for (;;) {
       while (!patch()) co_await changed.wait();
-      auto patching = node_client.patch(key, api::PatchType::merge, *patch());
-      const auto done = co_await std::move(patching);
+      const auto done = co_await node_client.patch(key, api::PatchType::merge, *patch());
       if (!done) log::debug("network", "failed to annotate the Node", {{"error", done.error()}});
       const Duration pause = done ? 1s : 10s;
       co_await env.clock->sleep_for(pause);

@@ -191,8 +191,7 @@ Task<std::vector<VethConfig>> Network::State::find_missing_veths() {
     wanted.push_back(veth_config_for(id, pods.at(id), sandbox.netns_path));
     wanted.back().bandwidth = sandbox.bandwidth;
   }
-  auto work = [&wanted] { return missing_veths(std::move(wanted)); };
-  co_return co_await env.blocking->run(std::move(work));
+  co_return co_await env.blocking->run([&wanted] { return missing_veths(std::move(wanted)); });
 }
 
 // The pod keeps its addresses, and so its connections and NetworkPolicy rules.
@@ -202,8 +201,7 @@ Task<void> Network::State::restore_veths() {
   const Mutex::Lock guard = co_await lock();
   missing = co_await find_missing_veths();
   for (const VethConfig& veth : missing) {
-    auto connect = [&veth] { return attach_veth(veth); };
-    const Result<void> done = co_await env.blocking->run(std::move(connect));
+    const Result<void> done = co_await env.blocking->run([&veth] { return attach_veth(veth); });
     if (done) {
       log::warn("network", "restored a pod's interface, which was deleted externally",
                 {{"interface", veth.host_interface}});
@@ -319,10 +317,9 @@ Task<Result<void>> Network::start(Ranges pod_cidrs) {
   if (pools.empty()) co_return Error{Code::invalid, "the pod network needs a pod CIDR"};
   const auto options = state->options;
   const Mutex::Lock lock = co_await state->lock();
-  auto work = [options, pod_cidrs, known = state->ports()] {
+  auto bridge = co_await state->env.blocking->run([options, pod_cidrs, known = state->ports()] {
     return set_up(options, pod_cidrs, known);
-  };
-  auto bridge = co_await state->env.blocking->run(std::move(work));
+  });
   if (!bridge) co_return annotate(bridge.error(), "pod network");
   state->pools = std::move(pools);
   state->pod_cidrs = pod_cidrs;
@@ -390,14 +387,12 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
   if (known != state->pods.end()) {
     const PodAddress address = known->second;
     const VethConfig veth = state->veth_config_for(sandbox_id, address, sandbox.netns_path);
-    auto inspect = [veth] { return adopt_veth(veth); };
-    if (co_await state->env.blocking->run(std::move(inspect))) {
+    if (co_await state->env.blocking->run([veth] { return adopt_veth(veth); })) {
       state->sandboxes[sandbox_id] = {sandbox_id, sandbox.netns_path, sandbox.bandwidth, nullptr};
       co_return address;
     }
     // The veth pair is incomplete or belongs to a deleted namespace.
-    auto remove = [veth] { return detach_veth(veth); };
-    auto removed = co_await state->env.blocking->run(std::move(remove));
+    auto removed = co_await state->env.blocking->run([veth] { return detach_veth(veth); });
     if (!removed) co_return removed.error();
   } else {
     auto allocated = state->allocate(sandbox.pod);
@@ -409,8 +404,7 @@ Task<Result<PodAddress>> Network::attach(Sandbox sandbox) {
   const PodAddress address = state->pods.at(sandbox_id);
   VethConfig veth = state->veth_config_for(sandbox_id, address, sandbox.netns_path);
   veth.bandwidth = sandbox.bandwidth;
-  auto connect = [veth] { return attach_veth(veth); };
-  auto result = co_await state->env.blocking->run(std::move(connect));
+  auto result = co_await state->env.blocking->run([veth] { return attach_veth(veth); });
   if (!result) {
     state->forget(sandbox_id);
     co_return annotate(result.error(), "failed to attach pod " + sandbox_id);
@@ -431,8 +425,7 @@ Task<Result<void>> Network::detach(std::string sandbox_id) {
   if (!busy.acquired()) co_return busy_error(sandbox_id);
   if (!state->pods.contains(sandbox_id)) co_return Result<void>{};
   const VethConfig veth = state->veth_config_for(sandbox_id, state->pods.at(sandbox_id), "");
-  auto remove = [veth] { return detach_veth(veth); };
-  auto removed = co_await state->env.blocking->run(std::move(remove));
+  auto removed = co_await state->env.blocking->run([veth] { return detach_veth(veth); });
   if (!removed) co_return annotate(removed.error(), "failed to detach pod " + sandbox_id);
   state->forget(sandbox_id);
   co_return Result<void>{};

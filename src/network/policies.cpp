@@ -254,10 +254,9 @@ struct PolicyController::State {
 };
 
 Task<bool> PolicyController::State::apply(nft::Batch batch) {
-  auto work = [kernel = kernel, batch = std::move(batch)]() mutable {
+  const Result<void> ok = co_await env.blocking->run([kernel = kernel, batch = std::move(batch)]() mutable {
     return kernel->apply(std::move(batch));
-  };
-  const Result<void> ok = co_await env.blocking->run(std::move(work));
+  });
   if (ok) co_return true;
   if (failure != ok.error().message) {
     log::error("network", "failed to enforce network policies", {{"error", ok.error()}});
@@ -281,8 +280,7 @@ Task<void> PolicyController::State::watch_ruleset() {
 Task<void> PolicyController::State::verify() {
   const std::optional<nft::Check> check = std::exchange(due_check, std::nullopt);
   if (!check || rebuild) co_return;
-  auto work = [kernel = kernel, check] { return kernel->compare(*check); };
-  const Result<std::string> difference = co_await env.blocking->run(std::move(work));
+  const Result<std::string> difference = co_await env.blocking->run([kernel = kernel, check] { return kernel->compare(*check); });
   if (!difference) {
     log::debug("network", "failed to verify NetworkPolicy rules", {{"error", difference.error()}});
     watcher.postpone();
@@ -391,9 +389,8 @@ Task<Result<void>> PolicyController::protect(api::ObjectPtr object,
       s.update_local(local_key(*other), other);
   }
   const std::uint64_t target = s.generation;
-  Task<Result<void>> waiting = s.wait_applied(target);
   const Result<void> ok = co_await with_timeout(*s.env.clock, kPolicySyncTimeout,
-                                                "network policies", std::move(waiting));
+                                                "network policies", s.wait_applied(target));
   if (ok) co_return ok;
   co_return Error{Code::unavailable, "failed to enforce network policies" +
                                          (s.failure.empty() ? "" : ": " + s.failure)};

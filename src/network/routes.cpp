@@ -161,11 +161,10 @@ struct RouteController::State {
     const LocalNode local{options.bridge, options.tunnel, local_cidrs(all, options),
                           options.underlay};
     const std::vector<Peer> peers = peers_of(all, options);
-    auto work = [this, &peers, &local] {
+    Result<RouteChanges> done = co_await env.blocking->run([this, &peers, &local] {
       if (!uses_wireguard()) return sync_routes(peers, local);
       return sync_wireguard(wireguard, &peers, local, options.cluster_cidr);
-    };
-    Result<RouteChanges> done = co_await env.blocking->run(std::move(work));
+    });
     const Result<void> published = co_await publish();
     if (done && !published) done = published.error();
     if (!done) {
@@ -186,8 +185,7 @@ struct RouteController::State {
   Task<Result<void>> publish() {
     std::string addresses;
     if (options.publish_other_addresses && options.underlay.node_ip) {
-      auto read = [this] { return read_other_addresses(*options.underlay.node_ip); };
-      SKIFF_CO_TRY(addresses, co_await env.blocking->run(std::move(read)));
+      SKIFF_CO_TRY(addresses, co_await env.blocking->run([this] { return read_other_addresses(*options.underlay.node_ip); }));
     }
     const Ptr<Node> own = nodes.get("", options.node_name);
     const std::string& key = wireguard.public_key();

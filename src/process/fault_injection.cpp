@@ -47,9 +47,7 @@ std::vector<std::string> load_faults(Supervisor* supervisor, const std::string& 
 }
 
 Task<void> inject_on_worker(std::string fault) {
-  std::function<Result<void>()> step = [&] { return offload([&] { inject_fault(fault); }); };
-  Task<Result<void>> running = run_offloading("fault injection", std::move(step));
-  (void)co_await std::move(running);
+  (void)co_await run_offloading("fault injection", [&] { return offload([&] { inject_fault(fault); }); });
 }
 
 Task<void> inject_on_signal(Supervisor* supervisor, std::string path) {
@@ -60,8 +58,7 @@ Task<void> inject_on_signal(Supervisor* supervisor, std::string path) {
     for (std::string_view line : lines) {
       const std::string_view kind = next_token(line, ':');
       if (kind == "worker") {
-        Task<void> injecting = inject_on_worker(std::string(line));
-        co_await std::move(injecting);
+        co_await inject_on_worker(std::string(line));
       }
       if (kind != "throw" || supervisor->inject_exception(line)) continue;
       log::warn("process", "failed to inject an exception: no such component",

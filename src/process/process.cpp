@@ -106,8 +106,7 @@ Task<void> use_huge_pages(Env env) {
     // Only page faults add small pages. Compacting memory for huge pages adds to memory pressure.
     if (large && usage.ru_minflt - before.ru_minflt >= kMinPageFaults && !MemoryMonitor::is_low()) {
       before = usage;
-      std::function<void()> collapse = [heap] { sys::collapse_resident_pages(heap); };
-      co_await env.blocking->run(std::move(collapse));
+      co_await env.blocking->run([heap] { sys::collapse_resident_pages(heap); });
     }
     co_await env.clock->sleep_for(large ? 1s : 10s);
   }

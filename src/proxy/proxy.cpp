@@ -251,8 +251,7 @@ Task<void> Proxy::State::watch_sysctls() {
     if (statistics.rebuilds == 0 || !failure.empty()) continue;
     if (owners.needs_listeners()) co_await update_owners();
     const bool localnet = options.localhost_node_ports && !tables.front().v6();
-    auto work = [localnet] { return apply_sysctls(localnet, false); };
-    const std::vector<std::string> restored = co_await env.blocking->run(std::move(work));
+    const std::vector<std::string> restored = co_await env.blocking->run([localnet] { return apply_sysctls(localnet, false); });
     if (restored.empty()) continue;
     log::warn("proxy", "restored sysctls that were changed externally",
               {{"sysctls", join(restored, ", ")}});
@@ -285,8 +284,7 @@ Task<void> Proxy::State::watch_links() {
 Task<void> Proxy::State::verify() {
   const std::optional<nft::Check> check = std::exchange(due_check, std::nullopt);
   if (!check || rebuild) co_return;
-  auto work = [kernel = kernel, check] { return kernel->compare(*check); };
-  const Result<std::string> difference = co_await env.blocking->run(std::move(work));
+  const Result<std::string> difference = co_await env.blocking->run([kernel = kernel, check] { return kernel->compare(*check); });
   if (!difference) {
     log::debug("proxy", "failed to verify Service rules", {{"error", difference.error()}});
     watcher.postpone();
@@ -344,8 +342,7 @@ Task<std::size_t> Proxy::State::update_service(const NamespacedName* key) {
     if (endpoints <= kLargeService || first_sync) {
       added = isolate(activity, add);
     } else if (isolate(activity, [] {})) {  // not quarantined
-      auto work = [&add] { return catch_exception(add); };
-      const std::exception_ptr error = co_await env.blocking->run(std::move(work));
+      const std::exception_ptr error = co_await env.blocking->run([&add] { return catch_exception(add); });
       added = !error || isolate(activity, [&error] { std::rethrow_exception(error); });
     }
   }
@@ -381,8 +378,7 @@ Task<bool> Proxy::State::sync() {
   if (!done) co_return false;
   latency.sync_succeeded();
   HealthMap ports = health_check_ports();
-  Task<void> syncing = health.sync(std::move(ports), local_node.node_port_ips);
-  co_await std::move(syncing);
+  co_await health.sync(std::move(ports), local_node.node_port_ips);
   co_return true;
 }
 
@@ -488,10 +484,9 @@ Task<bool> Proxy::State::apply(nft::Batch batch, bool full_sync, bool v6) {
 }
 
 Task<void> Proxy::State::clear_conntrack(bool v6, std::vector<UdpFrontends> frontends) {
-  auto work = [kernel = kernel, v6, frontends = std::move(frontends)] {
+  auto done = co_await env.blocking->run([kernel = kernel, v6, frontends = std::move(frontends)] {
     return kernel->clear_conntrack(v6, frontends);
-  };
-  auto done = co_await env.blocking->run(std::move(work));
+  });
   // Without ctnetlink, stale flows expire by their timeout.
   if (!done)
     log::debug("proxy", "failed to delete stale UDP conntrack entries", {{"error", done.error()}});
@@ -519,8 +514,7 @@ Task<void> Proxy::State::sync_loop() {
   co_await pods.wait_synced();
   if (userspace_proxy) {
     co_await nodes->wait_synced();
-    auto work = [kernel = kernel, name = options.table] { kernel->remove_table(name); };
-    co_await env.blocking->run(std::move(work));
+    co_await env.blocking->run([kernel = kernel, name = options.table] { kernel->remove_table(name); });
   }
   for (const Ptr<Service>& service : services.all()) dirty_services.insert(service->key());
   Backoff backoff(kInitialRetry, kMaxRetry);

@@ -176,9 +176,8 @@ Task<Result<void>> RaftLogImpl::promote_as_leader(Id id) {
   if (found == nullptr) co_return Error{Code::not_found, server_name(id) + " is not a member"};
   if (found->role == Role::voter) co_return Result<void>();
   SKIFF_CO_CHECK(co_await catch_up(id));
-  auto verifying = with_timeout(*env_.clock, options_.request_timeout,
-                                "verifying " + server_name(id), wait_until_verified(id));
-  SKIFF_CO_CHECK(co_await std::move(verifying));
+  SKIFF_CO_CHECK(co_await with_timeout(*env_.clock, options_.request_timeout,
+                                "verifying " + server_name(id), wait_until_verified(id)));
   all = core_.servers();
   Server* server = find_in(all, id);
   if (server == nullptr) co_return Error{Code::not_found, server_name(id) + " is not a member"};
@@ -207,9 +206,8 @@ Task<Result<void>> RaftLogImpl::catch_up(Id id) {
       co_await log->change_signal_.wait();
     }
   };
-  auto waiting = wait(this, id);
   co_return co_await with_timeout(*env_.clock, 6 * options_.request_timeout,
-                                  server_name(id) + " catching up", std::move(waiting));
+                                  server_name(id) + " catching up", wait(this, id));
 }
 
 Task<Result<void>> RaftLogImpl::remove_as_leader(Id id) {
@@ -269,9 +267,7 @@ Task<Result<void>> RaftLogImpl::probe_majority(Servers voters) {
     co_return write_rejection();
   };
   // The server that forwarded the change must get this answer before its own timeout.
-  auto waiting =
-      with_timeout(*env_.clock, options_.request_timeout / 2, "membership change", wait());
-  const Result<void> outcome = co_await std::move(waiting);
+  const Result<void> outcome = co_await with_timeout(*env_.clock, options_.request_timeout / 2, "membership change", wait());
   if (outcome || outcome.error().code != Code::timeout) co_return outcome;
   co_return Error{Code::invalid,
                   "the cluster would lose its quorum, because " + join(missing, " and ") +
@@ -306,9 +302,8 @@ Task<Result<void>> RaftLogImpl::submit_servers(Servers all) {
     }
     co_return Result<void>();
   };
-  auto waiting = wait(this, index, entry.term);
   const auto outcome = co_await with_timeout(*env_.clock, options_.request_timeout,
-                                             "membership change", std::move(waiting));
+                                             "membership change", wait(this, index, entry.term));
   if (!outcome && outcome.error().code == Code::timeout) {
     co_return Error{Code::unavailable,
                     "no quorum; it is not known whether the membership change was applied"};

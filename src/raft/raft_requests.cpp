@@ -34,9 +34,8 @@ Task<Result<OpResults>> RaftLogImpl::request_leader(FrameType type, std::string 
   put_fixed64(body, request.number());
   body += payload;
   send_frame_to(type, *to, body);
-  auto waiting = request.responded();
   const auto outcome = co_await with_timeout(*env_.clock, options_.request_timeout,
-                                             "request to the leader", std::move(waiting));
+                                             "request to the leader", request.responded());
   if (outcome) co_return request.take_results();
   if (outcome.error().code == Code::timeout)
     co_return unknown_outcome("the leader does not respond");
@@ -202,9 +201,8 @@ Task<Result<Revision>> RaftLogImpl::confirm_leadership() {
     while (log->applied_ < until) co_await log->change_signal_.wait();
     co_return Result<void>();
   };
-  auto waiting = wait(this, majority, committed);
   const auto outcome = co_await with_timeout(*env_.clock, options_.request_timeout,
-                                             "waiting for quorum", std::move(waiting));
+                                             "waiting for quorum", wait(this, majority, committed));
   if (outcome) co_return applied_revision_;
   co_return Error{Code::unavailable, "a majority of the servers does not respond"};
 }

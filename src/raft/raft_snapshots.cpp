@@ -142,9 +142,8 @@ Task<Result<void>> RaftLogImpl::wait_installed(Id to, Transfers::Outgoing outgoi
   };
   for (int unanswered = 0; unanswered < kMaxSilentPolls && leading(); ++unanswered) {
     const std::uint64_t received = outgoing->ack_count();
-    auto waiting = wait(this, to, outgoing.get());
     const auto done = co_await with_timeout(*env_.clock, kResendInterval, "snapshot installation",
-                                            std::move(waiting));
+                                            wait(this, to, outgoing.get()));
     if (done) co_return Result<void>();
     if (outgoing->ack_count() != received) unanswered = -1;
     send_frame(FrameType::snapshot, to, last);
@@ -169,9 +168,8 @@ Task<Result<void>> RaftLogImpl::wait_acked(Id to, Transfers::Outgoing outgoing,
     if (outgoing->stopped() || !leading()) {
       co_return Error{Code::unavailable, "this server is no longer the leader"};
     }
-    auto waiting = outgoing->wait_beyond(outgoing->acknowledged());
     const auto received = co_await with_timeout(*env_.clock, kResendInterval,
-                                                "snapshot acknowledgement", std::move(waiting));
+                                                "snapshot acknowledgement", outgoing->wait_beyond(outgoing->acknowledged()));
     if (received) {
       unanswered = 0;
       continue;

@@ -53,9 +53,7 @@ class DirectWatch final : public client::WatchStream {
       *object = decode_offloaded(*item);
       return Result<void>();
     };
-    Task<Result<void>> parsing =
-        with_timeout(clock_, kMaxWait, "worker", run_offloading("skiff:watches", std::move(parse)));
-    const Result<void> parsed = co_await std::move(parsing);
+    const Result<void> parsed = co_await with_timeout(clock_, kMaxWait, "worker", run_offloading("skiff:watches", std::move(parse)));
     co_return parsed.has_value();
   }
 

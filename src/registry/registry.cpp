@@ -161,8 +161,7 @@ Task<Result<void>> Registry::admit_connection(Target target, Value options, Writ
                                  .resource = target.resource.get(),
                                  .context = &context,
                                  .object = &options};
-  Task<Result<void>> mutating = chain.call_mutating_hooks(&request, nullptr);
-  SKIFF_CO_CHECK(co_await std::move(mutating));
+  SKIFF_CO_CHECK(co_await chain.call_mutating_hooks(&request, nullptr));
   ValidationProgress progress{.with_hooks = true, .only_hooks = true};
   SKIFF_CO_CHECK(chain.validate(request, progress));
   co_return co_await chain.resume_validation(&request, &progress);

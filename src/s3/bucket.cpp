@@ -315,16 +315,14 @@ Task<Result<bool>> Bucket::store(http::ResponseStream* stream, std::string file,
                                  std::uint64_t* received) {
   File out;
   const std::uint64_t from = *received;
-  const std::function<Result<void>()> open = [&] { return out.resume(file, from); };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(open));
+  SKIFF_CO_CHECK(co_await env_.blocking->run([&] { return out.resume(file, from); }));
   std::string buffer;
   const std::function<Result<void>()> write = [&] { return out.append(buffer); };
   bool ended = false;
   while (!ended) {
     buffer.clear();
     while (buffer.size() < kMebibyte && !ended) {
-      auto reading = stream->read();
-      auto part = co_await with_timeout(*env_.clock, kIdleTimeout, "reading", std::move(reading));
+      auto part = co_await with_timeout(*env_.clock, kIdleTimeout, "reading", stream->read());
       if (!part) {
         SKIFF_CO_CHECK(co_await env_.blocking->run(write));
         *received += buffer.size();
@@ -336,8 +334,7 @@ Task<Result<bool>> Bucket::store(http::ResponseStream* stream, std::string file,
     SKIFF_CO_CHECK(co_await env_.blocking->run(write));
     *received += buffer.size();
   }
-  const std::function<Result<void>()> sync = [&] { return out.sync(); };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(sync));
+  SKIFF_CO_CHECK(co_await env_.blocking->run([&] { return out.sync(); }));
   co_return true;
 }
 

@@ -146,14 +146,11 @@ Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
   }
   std::vector<std::string> root_keys;
   for (const api::Value& key : (*body)["rootKeys"].items()) root_keys.push_back(key.as_string());
-  auto preparing =
-      key_rotation_.prepare_join(record.name, root_keys, !(*body)["ownRootKeys"].as_bool());
-  SKIFF_CO_CHECK(co_await std::move(preparing));
+  SKIFF_CO_CHECK(co_await key_rotation_.prepare_join(record.name, root_keys, !(*body)["ownRootKeys"].as_bool()));
   apiserver::NodeBindings bindings(registry_);
   const std::vector<std::string> hosts;  // the new server records them when it starts
   SKIFF_CO_CHECK(co_await bindings.bind_server(record.name, hosts));
-  auto admitting = membership_.admit(record);
-  SKIFF_CO_CHECK(co_await std::move(admitting));
+  SKIFF_CO_CHECK(co_await membership_.admit(record));
   SKIFF_CO_TRY(const auto ca, pki::load_key_pair(options_.data_dir + "/pki", "ca"));
   SKIFF_CO_TRY(const api::Value trust, membership::export_trust_files(options_.data_dir + "/pki"));
   log::info("server", "server is joining", {{"name", record.name}, {"address", record.address}});
@@ -308,8 +305,7 @@ Task<void> ClusterApi::measure_readiness(api::Value* report) {
   http::Client client(env_, std::move(options));
   membership::ReadinessQuery query;
   query.components = true;
-  auto probing = membership::probe_servers(&client, std::move(addresses), query);
-  const std::vector<membership::Readiness> results = co_await std::move(probing);
+  const std::vector<membership::Readiness> results = co_await membership::probe_servers(&client, std::move(addresses), query);
   for (std::size_t i = 0; i < others.size(); ++i) {
     if (!results[i].ready()) mark_unhealthy(others[i], results[i].cause);
   }

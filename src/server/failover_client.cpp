@@ -64,8 +64,7 @@ Task<Result<std::unique_ptr<client::WatchStream>>> FailoverClient::watch(
     client::Ref ref, client::ListOptions options) {
   const bool local = is_local();
   const std::uint64_t switches = switches_;
-  auto opening = current().watch(std::move(ref), std::move(options));
-  auto stream = co_await std::move(opening);
+  auto stream = co_await current().watch(std::move(ref), std::move(options));
   if (!stream || !local) co_return stream;
   co_return std::unique_ptr<client::WatchStream>(
       std::make_unique<Watch>(*this, switches, std::move(*stream)));
@@ -79,16 +78,14 @@ Task<void> FailoverClient::run() {
 }
 
 Task<bool> FailoverClient::is_own_server_ready() {
-  auto request = own_api_.first_lines("/readyz", {{"exclude", "components"}});
-  const Result<std::string> response = co_await std::move(request);
+  const Result<std::string> response = co_await own_api_.first_lines("/readyz", {{"exclude", "components"}});
   co_return response.has_value();
 }
 
 Task<std::optional<std::string>> FailoverClient::first_ready(std::vector<std::string> servers) {
   membership::ReadinessQuery query;
   query.through_proxy = query.first_ready = true;
-  auto probing = membership::probe_servers(&probes_, servers, query);
-  const std::vector<membership::Readiness> results = co_await std::move(probing);
+  const std::vector<membership::Readiness> results = co_await membership::probe_servers(&probes_, servers, query);
   const auto ready = std::ranges::find_if(results, &membership::Readiness::ready);
   if (ready == results.end()) co_return std::nullopt;
   co_return servers[static_cast<std::size_t>(ready - results.begin())];
@@ -102,12 +99,10 @@ Task<void> FailoverClient::choose_server() {
   bool own_ready = co_await is_own_server_ready();
   if (own_ready) co_return switch_to(own_url_);
   if (!is_local()) {
-    auto probing = first_ready({remote_.access().server});
-    const std::optional<std::string> same = co_await std::move(probing);
+    const std::optional<std::string> same = co_await first_ready({remote_.access().server});
     if (same) co_return;
   }
-  auto probing = first_ready(std::move(others));
-  const std::optional<std::string> other = co_await std::move(probing);
+  const std::optional<std::string> other = co_await first_ready(std::move(others));
   if (!other) co_return;
   own_ready = co_await is_own_server_ready();  // an election may have just ended
   switch_to(own_ready ? own_url_ : *other);

@@ -73,8 +73,7 @@ Task<Result<std::vector<StateChange>>> run_preview(Env env, const Preview* previ
   std::unique_ptr<store::Log> log = store::make_memory_log();
   store::Recovered at;
   at.revision = at.compacted = at.resumable = preview->records.back().item->modified;
-  auto filling = log->replace(at, preview->records);
-  SKIFF_CO_CHECK(co_await std::move(filling));
+  SKIFF_CO_CHECK(co_await log->replace(at, preview->records));
   const store::StoreOptions options;
   SKIFF_CO_TRY(*store, co_await store::Store::open(env, std::move(log), options));
   const Result<void> ran = co_await run_control_plane(env, store->get(), preview);

@@ -95,8 +95,7 @@ class Server {
     shutdown_timer_.cancel();
     if (!membership_ || !membership_->was_removed()) co_return;
     // The cluster replaces these pods, and no kubelet will run here to learn of it.
-    auto removing = agent::remove_all_pods(env_, options_.data_dir);
-    const Result<void> done = co_await std::move(removing);
+    const Result<void> done = co_await agent::remove_all_pods(env_, options_.data_dir);
     if (done) co_return;
     log::error("server", "failed to remove this server's pods", {{"error", done.error()}});
     *exit_code = 1;

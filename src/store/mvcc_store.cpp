@@ -67,10 +67,9 @@ Task<Result<void>> MvccStore::replay() {
   log_->attach(listener_);
   const int generation = generation_;
   // A snapshot installed during replay makes the remaining records obsolete.
-  auto each = [this, generation](Record record) {
+  const auto recovered = co_await log_->replay([this, generation](Record record) {
     if (generation_ == generation) load_record(std::move(record));
-  };
-  const auto recovered = co_await log_->replay(std::move(each));
+  });
   if (!recovered) co_return recovered.error();
   if (generation_ == generation) {
     revision_ = std::max(revision_, recovered->revision);

@@ -82,8 +82,7 @@ struct BenchHandler final : Handler {
     co_await exchange.start(Response::text(200, "watching\n"));
     for (;;) {
       co_await event_published.wait();
-      Buffers event{Buffer(body)};
-      const Result<void> written = co_await exchange.write(std::move(event));
+      const Result<void> written = co_await exchange.write(Buffers{Buffer(body)});
       if (!written) co_return;
     }
   }

@@ -53,8 +53,7 @@ struct Bench {
     settle();
   }
   Task<void> open(Env env) {
-    auto log = make_memory_log();
-    auto opened = co_await Store::open(env, std::move(log), StoreOptions{});
+    auto opened = co_await Store::open(env, make_memory_log(), StoreOptions{});
     store = std::move(*opened);
   }
   Task<void> close() { (void)co_await store->close(); }

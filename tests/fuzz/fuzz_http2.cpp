@@ -23,8 +23,7 @@ struct Echo final : Handler {
     if (request.method == Method::get) {
       const Result<void> started = co_await exchange.start(Response::text(200, request.target));
       if (!started) co_return;
-      Buffers more{Buffer(std::string(100'000, 'x'))};
-      co_await exchange.write(std::move(more));
+      co_await exchange.write(Buffers{Buffer(std::string(100'000, 'x'))});
     } else {
       exchange.respond(Response::text(200, std::move(request.body)));
     }

@@ -102,8 +102,7 @@ TEST_CASE("pods wait for the network") {
   std::string address;
   struct Early {
     static Task<void> attach(network::Network* network, std::string netns, std::string* address) {
-      const network::Sandbox sandbox{"early", netns};
-      const auto got = co_await network->attach(sandbox);
+      const auto got = co_await network->attach(network::Sandbox{"early", netns});
       if (got) *address = got->address.to_string();
     }
   };

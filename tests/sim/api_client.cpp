@@ -106,8 +106,7 @@ Task<Response> ApiClient::send(ApiRequest request) {
 }
 
 Task<void> ApiClient::send_and_discard(ApiRequest request) {
-  auto sending = send(std::move(request));
-  (void)co_await std::move(sending);
+  (void)co_await send(std::move(request));
 }
 
 Task<void> ApiClient::send_all(std::vector<ApiRequest> requests) {
@@ -138,8 +137,7 @@ ApiCall ApiClient::choose_call() {
 Task<void> ApiClient::use_config_maps() {
   ApiCall call = choose_call();
   const ApiRequest request = request_for(call);
-  auto sending = send(request);
-  const Response response = co_await std::move(sending);
+  const Response response = co_await send(request);
   if (response.status == 410) watched_ = 0;
   if (!is_definite(call, response.status)) co_return;
   call.status = response.status;
@@ -185,8 +183,7 @@ void ApiClient::read_response(ApiCall& call, const std::string& body) {
 Task<void> ApiClient::compete_for_quota() {
   const std::string limit = fmt::format(R"("spec":{{"hard":{{"secrets":"{}"}}}})", kSecretQuota);
   const ApiRequest quota{"POST", kCore + "/resourcequotas", named("secrets", limit)};
-  auto creating = send(quota);
-  const Response response = co_await std::move(creating);
+  const Response response = co_await send(quota);
   if (response.status != 201 && response.status != 409) co_return;
   std::vector<ApiRequest> requests;
   const bool create = rng_.chance(0.5);
@@ -198,8 +195,7 @@ Task<void> ApiClient::compete_for_quota() {
       requests.push_back({"DELETE", kCore + "/secrets/" + name, ""});
     }
   }
-  auto sending = send_all(std::move(requests));
-  co_await std::move(sending);
+  co_await send_all(std::move(requests));
 }
 
 // Plays the kubelet and the disruption controller, and then evicts all pods of a new budget.
@@ -227,12 +223,10 @@ Task<void> ApiClient::compete_for_evictions() {
                    R"({"status":{"observedGeneration":1,"disruptionsAllowed":1}})"});
   // No step is repeated, because a late copy of the last one would allow a second eviction.
   for (ApiRequest& step : steps) {
-    auto sending = send(std::move(step));
-    const Response response = co_await std::move(sending);
+    const Response response = co_await send(std::move(step));
     if (response.status / 100 != 2) co_return;
   }
-  auto sending = send_all(std::move(evictions));
-  co_await std::move(sending);
+  co_await send_all(std::move(evictions));
 }
 
 }  // namespace skiff::sim

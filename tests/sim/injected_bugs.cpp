@@ -81,11 +81,10 @@ class ReuseRevision final : public Wrapper {
   using Wrapper::Wrapper;
   Task<Result<Recovered>> replay(std::function<void(Record)> on_record) override {
     Revision newest = 0;
-    std::function<void(Record)> note = [&](Record record) {
+    auto at = co_await log_->replay([&](Record record) {
       newest = std::max(newest, record.item->modified);
       on_record(std::move(record));
-    };
-    auto at = co_await log_->replay(note);
+    });
     if (at && newest != 0) {
       at->revision = newest;
       at->compacted = std::min(at->compacted, newest);

@@ -49,8 +49,7 @@ Task<void> Node::serve_request(ProcessPtr p, ApiRequest request, Reply reply) {
   const bool patch = request.method == "PATCH";
   call.headers.add("Content-Type", patch ? "application/merge-patch+json" : "application/json");
   test::Recorder recorder;
-  auto handling = p->api->server->handle(test::to_request(std::move(call), "admin"), recorder);
-  co_await std::move(handling);
+  co_await p->api->server->handle(test::to_request(std::move(call), "admin"), recorder);
   if (!p->liveness->alive) co_return;
   Response response;
   response.status = recorder.status;

@@ -91,10 +91,9 @@ struct Server {
     log->attach(mirror);
   }
   Task<Result<store::Recovered>> begin() {
-    std::function<void(store::Record)> each = [this](store::Record record) {
+    auto out = co_await log->replay([this](store::Record record) {
       mirror.apply(record);
-    };
-    auto out = co_await log->replay(std::move(each));
+    });
     if (out) mirror.revision = out->revision;
     co_return out;
   }

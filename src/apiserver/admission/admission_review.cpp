@@ -219,10 +219,7 @@ Task<void> RequestExpressions::run(std::function<void()> step) {
     co_await pacer_.account(kOverhead + allowance.spent() / kWorkPerPacerUnit);
     if (!expensive_) co_return;
   }
-  std::function<Result<void>()> offloaded = [&step] { return offload(std::ref(step)); };
-  Task<Result<void>> running =
-      run_offloading(registry::tenant_of(user_->name), std::move(offloaded));
-  status_ = co_await std::move(running);
+  status_ = co_await run_offloading(registry::tenant_of(user_->name), [&step] { return offload(std::ref(step)); });
 }
 
 // An evaluation that is stopped costs nothing, and the variables that it has completed stay cached.
@@ -240,16 +237,14 @@ Task<Result<Value>> RequestExpressions::evaluate_with_decisions(const api::cel::
         undecided = std::move(stop.request);
       }
     };
-    Task<void> running = run(std::move(step));
-    co_await std::move(running);
+    co_await run(std::move(step));
     SKIFF_CO_CHECK(status_);
     if (!undecided) co_return value;
     if (decisions_.size() == kMaxDecisions) {
       budget_ = 0;
       co_return Error{Code::too_large, "too many authorization checks"};
     }
-    Task<void> deciding = decide(std::move(*undecided));
-    co_await std::move(deciding);
+    co_await decide(std::move(*undecided));
   }
 }
 

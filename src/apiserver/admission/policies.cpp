@@ -294,11 +294,9 @@ Task<Result<bool>> Policies::apply_mutations(const BoundPolicy* bound,
     const Result<Value> change = co_await expressions->evaluate(&m.program);
     Result<void> done;
     if (change) {
-      std::function<void()> step = [&] {
+      co_await expressions->run([&] {
         done = apply_mutation(*versioned, *change, m.json_patch);
-      };
-      Task<void> applying = expressions->run(std::move(step));
-      co_await std::move(applying);
+      });
     } else {
       done = change.error();
     }

@@ -76,8 +76,7 @@ Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration tim
     if (to.server_name.empty()) http::allow_proxy(r);  // Services are reached directly
     return client->request(std::move(r));
   };
-  auto sending = send_to_webhook(env_.clock, to.origin, transport, std::move(request));
-  const auto response = co_await std::move(sending);
+  const auto response = co_await send_to_webhook(env_.clock, to.origin, transport, std::move(request));
   const auto failed = [&](const std::string& reason) {
     return Error{Code::internal,
                  "failed to call webhook: Post \"" + to.origin + to.target + "\": " + reason};

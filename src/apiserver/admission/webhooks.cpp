@@ -232,8 +232,7 @@ Task<Result<void>> Webhooks::mutate(const AdmissionRequest* request, Reinvocatio
 }
 
 Task<void> Webhooks::call_into(WebhookCall* call, Result<void>* result) {
-  auto pending_call = contain(env_, "apiserver", call->hook->name, call_webhook(call));
-  *result = co_await std::move(pending_call);
+  *result = co_await contain(env_, "apiserver", call->hook->name, call_webhook(call));
 }
 
 Task<Result<void>> Webhooks::validate(const AdmissionRequest* request) {

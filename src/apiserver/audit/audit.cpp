@@ -144,8 +144,7 @@ Task<void> AuditEntry::capture_request(const http::Request* request, std::string
   };
   Result<void> parsed;
   if (is_large_body(request->body)) {
-    Task<Result<void>> parsing = run_offloading(registry::tenant_of(user_name), std::move(parse));
-    parsed = co_await std::move(parsing);
+    parsed = co_await run_offloading(registry::tenant_of(user_name), std::move(parse));
   } else {
     parsed = parse();
   }

@@ -40,8 +40,7 @@ Task<Result<http::ClientResponse>> send_to_webhook(Clock* clock, std::string ori
   constexpr int kMaxRedirects = 10;
   const TimePoint deadline = clock->now() + request.timeout;
   for (int i = 0; i < kMaxRedirects; ++i) {
-    auto sending = transport(request);
-    auto response = co_await std::move(sending);
+    auto response = co_await transport(request);
     if (!response || (response->status != 307 && response->status != 308)) co_return response;
     const std::string location(response->headers.get("Location"));
     if (location.empty()) co_return response;

@@ -16,15 +16,12 @@ Task<Result<void>> run_step(const Context* c, bool large, StepOutput output,
                             std::function<Result<void>()> step) {
   std::function<Result<void>()> limited = [&] { return offload(std::ref(step), output); };
   if (!large) co_return limited();
-  Task<Result<void>> running =
-      run_offloading(registry::tenant_of(c->user->name), std::move(limited));
-  co_return co_await std::move(running);
+  co_return co_await run_offloading(registry::tenant_of(c->user->name), std::move(limited));
 }
 
 Task<Result<void>> run_batched_step(std::function<Result<void>()> step) {
   Result<void> result;
-  Task<void> running = run_batched(1, [&](std::size_t) { result = offload(std::ref(step)); });
-  co_await std::move(running);
+  co_await run_batched(1, [&](std::size_t) { result = offload(std::ref(step)); });
   co_return result;
 }
 
@@ -44,9 +41,8 @@ Task<Result<http::Buffers>> encode_objects(const Context* c, ResponseFormat form
   // A CRD may have any number of expensive columns.
   const bool has_custom_columns =
       form.shape == Shape::table && format.resource && format.resource->custom;
-  Task<Result<void>> running = run_step(c, has_custom_columns || bytes > kLargeResponseBytes,
+  const Result<void> done = co_await run_step(c, has_custom_columns || bytes > kLargeResponseBytes,
                                         StepOutput::response, std::move(step));
-  const Result<void> done = co_await std::move(running);
   if (!done) co_return done.error();
   co_return body;
 }

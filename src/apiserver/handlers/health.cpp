@@ -8,8 +8,7 @@ namespace skiff::apiserver {
 
 Task<Result<void>> check_consistent_read(Clock* clock, store::Store* store) {
   if (const auto failing = store->append_error()) co_return *failing;
-  auto reading = with_timeout(*clock, kReadyCheckTimeout, "consistent read", store->barrier());
-  SKIFF_CO_CHECK(co_await std::move(reading));
+  SKIFF_CO_CHECK(co_await with_timeout(*clock, kReadyCheckTimeout, "consistent read", store->barrier()));
   co_return Result<void>();
 }
 

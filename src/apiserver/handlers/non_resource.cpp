@@ -145,9 +145,7 @@ Task<Result<http::Response>> NonResourceHandler::serve(Context* c) {
     SKIFF_TRY(response, respond(*c, std::move(documents)));
     return {};
   };
-  Task<Result<void>> building =
-      run_offloading(registry::tenant_of(c->user->name), std::move(build));
-  SKIFF_CO_CHECK(co_await std::move(building));
+  SKIFF_CO_CHECK(co_await run_offloading(registry::tenant_of(c->user->name), std::move(build)));
   co_return response;
 }
 

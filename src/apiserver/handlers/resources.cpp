@@ -190,8 +190,7 @@ Task<Result<http::Response>> ResourceHandler::read(Context* c) {
     if (!c->resource->allows(api::kList)) co_return method_not_allowed();
     SKIFF_CO_TRY(registry::Listing listing,
                  co_await registry_.fetch_list(std::move(target), options, kCaughtUp));
-    Task<Result<http::Buffers>> encoding = encode_response(c, format, std::move(listing));
-    SKIFF_CO_TRY(body, co_await std::move(encoding));
+    SKIFF_CO_TRY(body, co_await encode_response(c, format, std::move(listing)));
   } else {
     const api::Subresource* sub = c->resource->subresource(c->info.subresource);
     const bool allowed = c->info.subresource.empty() ? c->resource->allows(api::kGet)
@@ -199,8 +198,7 @@ Task<Result<http::Response>> ResourceHandler::read(Context* c) {
     if (!allowed) co_return method_not_allowed();
     SKIFF_CO_TRY(const registry::ItemPtr item,
                  co_await registry_.fetch(std::move(target), options, kCaughtUp));
-    Task<Result<http::Buffers>> encoding = encode_response(c, format, item);
-    SKIFF_CO_TRY(body, co_await std::move(encoding));
+    SKIFF_CO_TRY(body, co_await encode_response(c, format, item));
   }
   co_return http::Response::make(200, format.form.content_type(), std::move(body));
 }
@@ -210,8 +208,7 @@ Task<Result<http::Response>> ResourceHandler::respond(Context* c, registry::Writ
   if (registry::scan::equals(registry::scan::find(written.item->value, {"kind"}), "Status")) {
     format.form.shape = Shape::object;
   }
-  Task<Result<http::Buffers>> encoding = encode_response(c, format, written.item);
-  Result<http::Buffers> body = co_await std::move(encoding);
+  Result<http::Buffers> body = co_await encode_response(c, format, written.item);
   // The write has happened, so the client must not get a status that makes it try again.
   if (!body && body.error().code != Code::not_acceptable) {
     co_return Error{Code::internal,
@@ -265,8 +262,7 @@ Task<Result<http::Response>> ResourceHandler::write(Context* c) {
     written = co_await registry_.update(std::move(target), std::move(document), std::move(context));
   }
   if (!written) co_return written.error();
-  Task<Result<http::Response>> responding = respond(c, std::move(*written));
-  co_return co_await std::move(responding);
+  co_return co_await respond(c, std::move(*written));
 }
 
 Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
@@ -287,8 +283,7 @@ Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
         co_await registry_.remove(std::move(target), std::move(options), std::move(context));
     if (!written) co_return written.error();
     if (written->returns_status) co_return removed_status(*c->resource, written->item);
-    Task<Result<http::Response>> responding = respond(c, std::move(*written));
-    co_return co_await std::move(responding);
+    co_return co_await respond(c, std::move(*written));
   }
   registry::ListOptions list_options;
   SKIFF_CO_TRY(list_options, read_options(c->request.query));
@@ -299,8 +294,7 @@ Task<Result<http::Response>> ResourceHandler::remove(Context* c) {
   auto listing = co_await registry_.remove_collection(std::move(target), std::move(list_options),
                                                       std::move(options), std::move(context));
   if (!listing) co_return listing.error();
-  Task<Result<http::Buffers>> encoding = encode_response(c, format, std::move(*listing));
-  SKIFF_CO_TRY(http::Buffers body, co_await std::move(encoding));
+  SKIFF_CO_TRY(http::Buffers body, co_await encode_response(c, format, std::move(*listing)));
   co_return http::Response::make(200, format.form.content_type(), std::move(body));
 }
 

@@ -16,8 +16,7 @@ Task<Result<std::unique_ptr<WatchSocket>>> WatchSocket::accept(Env env, Context*
     co_return bad_request("a watch accepts only one WebSocket subprotocol besides the token");
   }
   const std::string protocol = offers.empty() ? "" : offers.front();
-  auto accepting = http::WebSocket::accept(env, c->request, exchange, protocol);
-  SKIFF_CO_TRY(auto socket, co_await std::move(accepting));
+  SKIFF_CO_TRY(auto socket, co_await http::WebSocket::accept(env, c->request, exchange, protocol));
   http::Response switched;
   switched.status = 101;
   finish_response(*c, switched);  // logs the request
@@ -33,9 +32,8 @@ Task<Result<void>> WatchSocket::write(http::Buffers event) {
     event.emplace_back(std::move(message));
   }
   // The HTTP server does not limit the time of a write to an upgraded connection.
-  auto writing = with_timeout(clock_, http::Limits().write_stall, "sending a watch event",
+  const Result<void> written = co_await with_timeout(clock_, http::Limits().write_stall, "sending a watch event",
                               socket_->write(std::move(event), text));
-  const Result<void> written = co_await std::move(writing);
   if (!written) socket_->abort();
   co_return written;
 }

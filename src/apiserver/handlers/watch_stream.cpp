@@ -177,8 +177,7 @@ class WatchSession {
         const bool last = &e == &events->back();
         if (!last && !socket_ && bytes < kMaxPartBytes) continue;
         unsent_ = !last;
-        Task<bool> sending = write(std::exchange(part, {}));
-        const bool sent = co_await std::move(sending);
+        const bool sent = co_await write(std::exchange(part, {}));
         if (!sent) co_return;
         bytes = 0;
         if (!last) co_await yield();

@@ -211,9 +211,8 @@ Task<Result<void>> DeploymentController::set_revision(SyncContext* sync, std::st
   Document<appsv1::Deployment> patch(Value::object());
   patch.edit().metadata().set_uid(sync->object->uid()).annotations().set(kRevision, revision);
   // Written to the object itself, an annotation would raise the generation.
-  auto request = deployments_.uncached().patch(sync->object->key(), api::PatchType::merge,
-                                               std::move(patch), "status");
-  SKIFF_CO_TRY(sync->object, co_await std::move(request));
+  SKIFF_CO_TRY(sync->object, co_await deployments_.uncached().patch(sync->object->key(), api::PatchType::merge,
+                                               std::move(patch), "status"));
   sync->outcome.wrote(deployments_.untyped(), *sync->object.object());
   sync->rollout.deployment.edit().set_metadata(sync->object->metadata());
   co_return Result<void>{};
@@ -291,8 +290,7 @@ Task<Result<void>> DeploymentController::create_replica_set(SyncContext* sync,
 Task<Result<void>> DeploymentController::handle_collision(SyncContext* sync,
                                                           Document<appsv1::ReplicaSet> desired,
                                                           Error error) {
-  auto request = sets_.resource().uncached().get(desired->key());
-  SKIFF_CO_TRY(const ReplicaSetPtr taken, co_await std::move(request));
+  SKIFF_CO_TRY(const ReplicaSetPtr taken, co_await sets_.resource().uncached().get(desired->key()));
   Rollout& r = sync->rollout;
   if (controlled_by(*taken, sync->object->uid()) &&
       same_template(taken->spec().template_(), desired->spec().template_())) {

@@ -129,8 +129,7 @@ Task<Result<History>> Revisions<Owner>::sync(Ptr<Owner> owner, Outcome* outcome)
   if (plan.revision) {
     Document next(*plan.revision);
     next.edit().set_revision(plan.number);
-    auto request = revisions_.resource().uncached().update(std::move(next));
-    SKIFF_CO_TRY(history.update, co_await std::move(request));
+    SKIFF_CO_TRY(history.update, co_await revisions_.resource().uncached().update(std::move(next)));
     std::erase(history.all, plan.revision);
   } else {
     SKIFF_CO_TRY(history.update, co_await create(owner, plan.number, &history.collisions));

@@ -85,8 +85,7 @@ Task<Result<Ptr<batchv1::Job>>> CronJobController::start_job(Ptr<batchv1::CronJo
     co_return created;
   }
   if (created.error().code == Code::already_exists) {
-    auto request = jobs_.resource().uncached().get(key);
-    auto existing = co_await std::move(request);
+    auto existing = co_await jobs_.resource().uncached().get(key);
     if (existing && controlled_by(**existing, cron->uid())) co_return existing;
   }
   if (!namespace_terminating(created.error())) {

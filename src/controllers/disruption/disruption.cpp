@@ -200,8 +200,7 @@ Task<Result<Outcome>> DisruptionController::reconcile(NamespacedName key) {
   if (selected->pods() == 0) event(*budget, "Normal", "NoPods", "No matching pods found");
   Result<std::int64_t> scale = 0;
   if (needs_scale(*budget)) {
-    auto owners = owners_of(*budget, *selected);
-    scale = co_await expected_scale(key.ns, std::move(owners));
+    scale = co_await expected_scale(key.ns, owners_of(*budget, *selected));
   }
   if (!scale) event(*budget, "Warning", "CalculateExpectedPodCountFailed", scale.error().message);
   // Allow no evictions while the expected pod count is unknown.

@@ -236,8 +236,7 @@ Task<Result<Outcome>> DeviceTaintEviction::report_progress(NamespacedName key) {
 
 Task<Result<Outcome>> DeviceTaintEviction::reconcile(NamespacedName key) {
   if (key.ns.empty()) {
-    auto reporting = report_progress(key);
-    co_return co_await std::move(reporting);
+    co_return co_await report_progress(key);
   }
   Outcome outcome;
   const auto pod = pods_.get(key);

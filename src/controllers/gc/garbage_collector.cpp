@@ -276,9 +276,7 @@ Task<void> GarbageCollector::reflect_generation(Sink* sink, unsigned generation)
   };
   Ref ref = resources_[sink->resource].ref;
   client::ListOptions everything;
-  Task<void> reflecting =
-      client::reflect(context_.env, context_.client, std::move(ref), std::move(everything), sink);
-  co_await race(std::move(reflecting), until_replaced(this, sink, generation));
+  co_await race(client::reflect(context_.env, context_.client, std::move(ref), std::move(everything), sink), until_replaced(this, sink, generation));
 }
 
 Task<void> GarbageCollector::mark_overdue_after_timeout(Sink* sink) {
@@ -333,8 +331,7 @@ Task<Result<Outcome>> GarbageCollector::reconcile(NamespacedName key) {
 
 Task<Result<AnyObject>> GarbageCollector::get_live(std::uint16_t resource, NamespacedName key,
                                                    std::string uid) {
-  auto request = objects_of(resource).get(key);
-  Result<AnyObject> live = co_await std::move(request);
+  Result<AnyObject> live = co_await objects_of(resource).get(key);
   if (live) co_return (*live)->uid() == uid ? *live : AnyObject();
   if (live.error().code != Code::not_found) co_return live;
   // A version of a CRD that is no longer served is not found either, but that error names no
@@ -446,8 +443,7 @@ Task<Result<void>> GarbageCollector::delete_object(std::uint16_t resource, AnyOb
   options.propagation_policy = std::move(policy);
   // If its owners have changed since they were classified, they must be classified again.
   options.resource_version = object->resource_version();
-  auto request = objects_of(resource).remove(object, options);
-  const auto removed = co_await std::move(request);
+  const auto removed = co_await objects_of(resource).remove(object, options);
   if (!removed && removed.error().code != Code::not_found) co_return removed.error();
   co_return Result<void>{};
 }
@@ -455,11 +451,10 @@ Task<Result<void>> GarbageCollector::delete_object(std::uint16_t resource, AnyOb
 Task<Result<void>> GarbageCollector::drop_references(std::uint16_t resource, AnyObject object,
                                                      std::vector<std::string> owners) {
   std::ranges::sort(owners);
-  auto request = objects_of(resource).edit(object, [&](auto edit) {
+  const auto written = co_await objects_of(resource).edit(object, [&](auto edit) {
     edit.metadata().owner_references().erase_if(
         [&](auto reference) { return std::ranges::binary_search(owners, reference.uid()); });
   });
-  const auto written = co_await std::move(request);
   if (!written && written.error().code != Code::not_found) co_return written.error();
   co_return Result<void>{};
 }
@@ -492,8 +487,7 @@ Task<Result<void>> GarbageCollector::orphan_dependents(GraphNode node) {
 Task<Result<void>> GarbageCollector::remove_finalizer(GraphNode node, const char* finalizer) {
   SKIFF_CO_TRY(const AnyObject object, co_await get_live(node.resource, node.key, node.uid));
   if (!object) co_return Result<void>{};
-  auto request = objects_of(node.resource).remove_finalizer(object, finalizer);
-  const auto written = co_await std::move(request);
+  const auto written = co_await objects_of(node.resource).remove_finalizer(object, finalizer);
   if (!written && written.error().code != Code::not_found) co_return written.error();
   co_return Result<void>{};
 }

@@ -125,8 +125,7 @@ Task<Result<RemainingContent>> NamespaceController::delete_all_content(std::stri
   co_await add_aggregated(&contents, &remaining);
   for (const ContentResource& content : contents) {
     const bool is_pods = content.group.empty() && content.plural == "pods";
-    Ref ref{content.group, content.version, content.plural, ns, "", ""};
-    const Result<void> done = co_await delete_content(std::move(ref), &remaining);
+    const Result<void> done = co_await delete_content(Ref{content.group, content.version, content.plural, ns, "", ""}, &remaining);
     // A CRD and all its objects may be deleted at any time.
     if (!done && done.error().code != Code::not_found) {
       remaining.failure = done.error().message;
@@ -218,8 +217,7 @@ Task<Result<void>> NamespaceController::finalize(NamespacePtr ns) {
   for (const std::string& finalizer : ns->spec().finalizers()) {
     if (finalizer != kFinalizer) next.edit().spec().finalizers().add(finalizer);
   }
-  auto request = namespaces_.uncached().update(std::move(next), "finalize");
-  const auto done = co_await std::move(request);
+  const auto done = co_await namespaces_.uncached().update(std::move(next), "finalize");
   if (!done && done.error().code != Code::not_found) co_return done.error();
   co_return Result<void>{};
 }

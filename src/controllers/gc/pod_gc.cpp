@@ -101,8 +101,7 @@ Task<Result<Outcome>> PodGcController::reconcile(NamespacedName key) {
     must_delete = pod->deleting() && out_of_service(*known);
   } else {
     // The cache may be stale, so confirm with a live read before deleting.
-    const NamespacedName node_key{"", node};
-    SKIFF_CO_TRY(const Ptr<corev1::Node> live, co_await get_live(nodes_, node_key));
+    SKIFF_CO_TRY(const Ptr<corev1::Node> live, co_await get_live(nodes_, NamespacedName{"", node}));
     must_delete = !live;
     reason = "DeletionByPodGC";
     message = "PodGC: node no longer exists";

@@ -37,8 +37,7 @@ Task<void> OwnNodeAnnotator::run() {
       api::patch_annotation(patch.edit().metadata(), key, value);
     }
     if (!node || !differs) continue;
-    auto patching = client_.patch(key_, api::PatchType::merge, std::move(patch));
-    const auto patched = co_await std::move(patching);
+    const auto patched = co_await client_.patch(key_, api::PatchType::merge, std::move(patch));
     if (patched) {
       backoff.reset();
       continue;

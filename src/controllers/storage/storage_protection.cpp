@@ -95,8 +95,7 @@ class PvcProtection final : public ProtectionController<Pvc> {
   Task<Result<Outcome>> reconcile(NamespacedName key) override {
     const Ptr<Pvc> claim = objects().get(key);
     if (!reports_use_ || claim->deleting() || !is_bound(*claim)) {
-      auto protecting = ProtectionController::reconcile(key);
-      co_return co_await std::move(protecting);
+      co_return co_await ProtectionController::reconcile(key);
     }
     const bool used = std::ranges::any_of(
         pods_.by_index(kPodsByClaim, key.to_string()),

@@ -45,8 +45,7 @@ Task<Result<void>> authorize_export(registry::Catalog* catalog, RouteCall* call)
     for (const auto& resource : resources) {
       a.group = resource.first;
       a.resource = resource.second;
-      Task<Result<void>> authorizing = call->authorize(a);
-      const Result<void> allowed = co_await std::move(authorizing);
+      const Result<void> allowed = co_await call->authorize(a);
       if (allowed) continue;
       Error error = allowed.error();
       error.message += "; exporting the cluster state requires permission to list all resources";
@@ -78,11 +77,10 @@ Task<Result<void>> serve_snapshot_file(registry::Registry* registry, ServerSnaps
   std::uint64_t sent = 0;
   while (true) {
     std::string chunk(kDownloadChunkBytes, '\0');
-    std::function<std::size_t()> read = [&] {
+    const std::size_t length = co_await registry->env().blocking->run([&] {
       file.read(chunk.data(), static_cast<std::streamsize>(chunk.size()));
       return static_cast<std::size_t>(file.gcount());
-    };
-    const std::size_t length = co_await registry->env().blocking->run(read);
+    });
     if (length == 0) break;
     chunk.resize(length);
     sent += length;

@@ -109,10 +109,9 @@ struct Dashboard::Impl {
     }
     SKIFF_CO_TRY(Value body, api::parse_json(request.body));
     if (name == "session") {
-      auto identify = [connection = *request.connection] {
+      const bool from_owner = co_await env.blocking->run([connection = *request.connection] {
         return cli::is_own_connection(connection);
-      };
-      const bool from_owner = co_await env.blocking->run(std::move(identify));
+      });
       SKIFF_CO_TRY(const std::string token, sessions.begin(body["key"].as_string(), from_owner));
       co_return Value::object({{"token", token}});
     }

@@ -226,8 +226,7 @@ class Dashboards {
   Task<Result<Value>> handle_call(DashboardBackend* backend, std::string name, Value request) {
     if (name == "clusters") co_return switchable_clusters(first_.cluster.kubeconfig);
     if (name == "switch") co_return co_await link_to(std::move(request));
-    auto calling = backend->handle_call(std::move(name), std::move(request));
-    co_return co_await std::move(calling);
+    co_return co_await backend->handle_call(std::move(name), std::move(request));
   }
 
   Task<Result<Value>> link_to(Value request) {

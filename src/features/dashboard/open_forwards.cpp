@@ -15,8 +15,7 @@ constexpr std::size_t kMaxForwardedConnections = 64;  // for each forward
 PortForwards::PortForwards(Env env, client::HttpClient* client) : env_(env), client_(client) {}
 
 Task<Result<void>> PortForwards::open(kubectl::ForwardTarget target) {
-  auto checking = kubectl::check_forward(env_, client_->access(), target);
-  SKIFF_CO_CHECK(co_await std::move(checking));
+  SKIFF_CO_CHECK(co_await kubectl::check_forward(env_, client_->access(), target));
   if (forwards_.contains(target)) co_return Result<void>();
   if (forwards_.size() >= kMaxForwards) {
     co_return bad_request("failed to forward the port: " + std::to_string(kMaxForwards) +
@@ -90,11 +89,9 @@ Task<void> PortForwards::serve(asio::ip::tcp::socket socket, kubectl::ForwardTar
   connection.peer_port = peer.port();
   connection.local_address = local.address().to_string();
   connection.local_port = local.port();
-  auto identify = [connection] { return cli::is_own_connection(connection); };
-  const bool from_owner = co_await env_.blocking->run(std::move(identify));
+  const bool from_owner = co_await env_.blocking->run([connection] { return cli::is_own_connection(connection); });
   if (!from_owner) co_return;
-  auto forwarding = kubectl::forward_connection(env_, client_->access(), target, std::move(socket));
-  const Result<void> result = co_await std::move(forwarding);
+  const Result<void> result = co_await kubectl::forward_connection(env_, client_->access(), target, std::move(socket));
   if (result) co_return;
   std::fprintf(stderr, "skiff open: failed to forward to %s/%s: %s\n", target.ns.c_str(),
                target.name.c_str(), result.error().message.c_str());

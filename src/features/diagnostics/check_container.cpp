@@ -56,8 +56,7 @@ Task<void> run_and_undo(Env env, Result<void>* outcome) {
   *outcome = changes.create();
   if (!*outcome) co_return;
   sys::record_host_changes_in(changes, changes);
-  auto running = run_in_new_runtime(env, directory);
-  *outcome = co_await std::move(running);
+  *outcome = co_await run_in_new_runtime(env, directory);
   std::vector<std::string> report;
   const Result<void> undone = changes.undo(report);
   if (*outcome) *outcome = undone;

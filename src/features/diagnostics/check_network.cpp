@@ -55,8 +55,7 @@ Ptr<T> find_object(const Objects<T>& objects, std::string_view ns, std::string_v
 
 template <class T>
 Task<Result<void>> list_into(client::Client* client, Objects<T>* out) {
-  auto listing = client::Resource<T>(*client).list("");
-  SKIFF_CO_TRY(auto listed, co_await std::move(listing));
+  SKIFF_CO_TRY(auto listed, co_await client::Resource<T>(*client).list(""));
   *out = std::move(listed.items);
   co_return Result<void>();
 }

@@ -27,10 +27,8 @@ Task<Result<ApiAddresses>> read_api_addresses(client::HttpClient* client) {
   const api::NamespacedName key{"default", "kubernetes"};
   const client::Resource<api::corev1::Service> services(*client);
   const client::Resource<api::discoveryv1::EndpointSlice> slices(*client);
-  auto getting_service = services.get(key);
-  SKIFF_CO_TRY(const auto service, co_await std::move(getting_service));
-  auto getting_slice = slices.get(key);
-  SKIFF_CO_TRY(const auto slice, co_await std::move(getting_slice));
+  SKIFF_CO_TRY(const auto service, co_await services.get(key));
+  SKIFF_CO_TRY(const auto slice, co_await slices.get(key));
   ApiAddresses out;
   SKIFF_CO_TRY(out.service.address, netlink::IpAddress::parse(service->spec().cluster_ip()));
   out.service.port = static_cast<std::uint16_t>(service->spec().ports()[0].port());
@@ -125,9 +123,8 @@ class GroupTest {
   Task<Result<agent::TestPodInfo>> start_pod(std::size_t node) {
     std::string source = server_["tunnels"][nodes_[node].name].as_string();
     if (nodes_[node].has_external_ip) source.clear();
-    auto sending = send(node, http::Method::post,
-                        source.empty() ? "" : "?source=" + http::percent_encode(source));
-    SKIFF_CO_TRY(const api::Value info, co_await std::move(sending));
+    SKIFF_CO_TRY(const api::Value info, co_await send(node, http::Method::post,
+                        source.empty() ? "" : "?source=" + http::percent_encode(source)));
     co_return agent::TestPodInfo::parse(info);
   }
 
@@ -156,24 +153,20 @@ class GroupTest {
   Task<void> probe_own_node(std::size_t index) {
     const TestedNode& node = nodes_[index];
     if (!node.first_pod) co_return;
-    auto probing = probe(index, node.first_pod->id, plan_own_probes(node, api_));
-    co_await std::move(probing);
+    co_await probe(index, node.first_pod->id, plan_own_probes(node, api_));
   }
 
   Task<void> probe_other_nodes(std::size_t index) {
     const TestedNode& node = nodes_[index];
     if (!node.second_pod) co_return;
-    auto probing = probe(index, node.second_pod->id, plan_remote_probes(node, nodes_));
-    co_await std::move(probing);
+    co_await probe(index, node.second_pod->id, plan_remote_probes(node, nodes_));
   }
 
   Task<void> probe(std::size_t index, std::string pod_id, ProbePlan plan) {
     std::ranges::move(plan.skipped, std::back_inserter(found_[index]));
     if (plan.subjects.empty()) co_return;
     plan.request.timeout = timeout_;
-    auto sending =
-        send(index, http::Method::post, "/" + pod_id, api::to_json(plan.request.to_value()));
-    const Result<api::Value> list = co_await std::move(sending);
+    const Result<api::Value> list = co_await send(index, http::Method::post, "/" + pod_id, api::to_json(plan.request.to_value()));
     const auto results = list ? agent::parse_probe_results(*list, plan.subjects.size())
                               : Result<std::vector<agent::ProbeResult>>(list.error());
     if (!results) {
@@ -199,8 +192,7 @@ class GroupTest {
     const std::array pods{&nodes_[index].first_pod, &nodes_[index].second_pod};
     for (const auto* pod : pods) {
       if (!*pod) continue;
-      auto sending = send(index, http::Method::delete_, "/" + (*pod)->id);
-      const Result<api::Value> removed = co_await std::move(sending);
+      const Result<api::Value> removed = co_await send(index, http::Method::delete_, "/" + (*pod)->id);
       if (removed || is_inconclusive(removed.error())) continue;  // it expires
       add_error(index, annotate(removed.error(), "failed to remove it"));
       co_return;

@@ -136,8 +136,7 @@ Task<void> drop_forbidden_changes(RouteCall* call, std::vector<StoredChange>* ch
     if (allowed.contains(change.resource.get())) continue;
     a.group = change.resource->group;
     a.resource = change.resource->plural;
-    Task<Result<void>> authorizing = call->authorize(a);
-    const Result<void> result = co_await std::move(authorizing);
+    const Result<void> result = co_await call->authorize(a);
     allowed[change.resource.get()] = result.has_value();
     if (!result) call->warn(result.error().message);
   }

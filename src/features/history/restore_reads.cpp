@@ -16,8 +16,7 @@ std::string qualified_plural(const api::Resource& r) {
 Task<Result<std::vector<const api::Resource*>>> restorable_resources(Session* s, UndoScope scope,
                                                                      std::string* warnings) {
   SKIFF_CO_CHECK(co_await discover_resources(s));
-  auto reading = read_document(s, kCrdsPath);
-  const Result<api::Value> crds = co_await std::move(reading);
+  const Result<api::Value> crds = co_await read_document(s, kCrdsPath);
   if (!crds && crds.error().code != Code::forbidden) co_return crds.error();
   if (!crds) {
     *warnings += "warning: custom resources are not restored: " + crds.error().message + "\n";

@@ -48,8 +48,7 @@ class UndoPlugin final : public registry::AdmissionPlugin {
     for (const RegistryWrite* write : writes) {
       for (const std::string& key : prerequisites(*write)) {
         if (store_.get(key)) continue;
-        auto reading = store_.get_at(key, revision);
-        const Result<store::ItemPtr> item = co_await std::move(reading);
+        const Result<store::ItemPtr> item = co_await store_.get_at(key, revision);
         if (item) context->assumed_objects.push_back(*item);  // else admission reports it missing
       }
     }

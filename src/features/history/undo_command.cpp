@@ -28,8 +28,7 @@ std::string compacted_message(std::int64_t revision, std::int64_t compacted) {
 
 // Explains a 410 response to a read at `revision`.
 Task<Error> unreadable_revision(Session* s, std::int64_t revision) {
-  auto reading = read_document(s, "/skiff/v1/store");
-  const Result<Value> store = co_await std::move(reading);
+  const Result<Value> store = co_await read_document(s, "/skiff/v1/store");
   const std::int64_t oldest = store ? (*store)["compacted"].as_int() : 0;
   if (revision < oldest) co_return bad_request(compacted_message(revision, oldest));
   co_return bad_request(
@@ -289,9 +288,7 @@ Task<Result<void>> undo_deletion(Session* s, UndoOptions options, RestoreStep ow
                                  const EarlierState* state, UndoReport* report) {
   const api::Resource& r = *owner_step.resource;
   const UndoScope scope = r.namespaced ? UndoScope::session_namespace : UndoScope::everything;
-  auto finding =
-      find_dependents(s, api::object_meta(owner_step.before).uid(), scope, state->revision);
-  SKIFF_CO_TRY(const Dependents dependents, co_await std::move(finding));
+  SKIFF_CO_TRY(const Dependents dependents, co_await find_dependents(s, api::object_meta(owner_step.before).uid(), scope, state->revision));
   std::vector<RestoreStep> steps = plan_restore(dependents.deleted, dependents.replacements);
   steps.push_back(std::move(owner_step));
   const std::span<RestoreStep> all_steps(steps);
@@ -300,8 +297,7 @@ Task<Result<void>> undo_deletion(Session* s, UndoOptions options, RestoreStep ow
   report->text += dependents.warnings + omissions_text(omitted, state->revision);
   const std::int64_t revision = options.dry_run ? 0 : state->revision;
   if (steps.size() > 1) {
-    auto checking = check_plan(s, options, all_steps, 0, "", report);
-    SKIFF_CO_CHECK(co_await std::move(checking));
+    SKIFF_CO_CHECK(co_await check_plan(s, options, all_steps, 0, "", report));
     SKIFF_CO_CHECK(confirm_removals(options, all_steps));
     co_await apply_steps(s, options, all_steps, revision, report);
   } else {
@@ -341,8 +337,7 @@ Task<Result<void>> undo_object(Session* s, UndoOptions options, NamedResource na
       live.is_null() ? document_for_create(r, earlier) : document_for_update(r, earlier, live);
   step.before = live.is_null() ? earlier : live;
   if (live.is_null()) {
-    auto undoing = undo_deletion(s, options, std::move(step), &state, report);
-    co_return co_await std::move(undoing);
+    co_return co_await undo_deletion(s, options, std::move(step), &state, report);
   }
   const std::vector<ResourceObject> before(1, state.earlier);
   const Omissions omitted = find_omissions(before, {{&r, live}});
@@ -377,9 +372,8 @@ Task<Result<void>> undo_namespace(Session* s, UndoOptions options, UndoReport* r
   if (live.error) co_return *live.error;
   SKIFF_CO_TRY(const ResourceObject deleted, co_await deleted_namespace(s, revision));
   if (deleted.resource != nullptr) {
-    auto finding = find_dependents(s, api::object_meta(deleted.object).uid(),
-                                   UndoScope::cluster_scoped, revision);
-    SKIFF_CO_TRY(Dependents cluster_scoped, co_await std::move(finding));
+    SKIFF_CO_TRY(Dependents cluster_scoped, co_await find_dependents(s, api::object_meta(deleted.object).uid(),
+                                   UndoScope::cluster_scoped, revision));
     earlier.warnings += cluster_scoped.warnings;
     std::ranges::move(cluster_scoped.deleted, std::back_inserter(earlier.objects));
     std::ranges::move(cluster_scoped.replacements, std::back_inserter(live.objects));

@@ -171,8 +171,7 @@ Task<bool> wait_ready(Env env, const ServiceManager* service, process::ServerOpt
     if (must_join && (!has_joined(options.data_dir) || is_upgrade_pending(options.data_dir)))
       continue;
     if (options.agent) co_return true;
-    auto probing = probe_api(env, options.kubeconfig(), "/readyz");
-    if (co_await std::move(probing)) co_return true;
+    if (co_await probe_api(env, options.kubeconfig(), "/readyz")) co_return true;
   }
   co_return false;
 }
@@ -184,8 +183,7 @@ Task<Result<void>> start_control_plane(Env env, ServiceManager* service, std::st
   const bool started = service->restart_control_plane().has_value();
   while (started && !ready && env.clock->now() < deadline) {
     co_await env.clock->sleep_for(100ms);
-    auto probing = probe_api(env, cli::kHardenedKubeconfig, "/readyz");
-    ready = co_await std::move(probing);
+    ready = co_await probe_api(env, cli::kHardenedKubeconfig, "/readyz");
   }
   if (!ready) {
     co_return unavailable(
@@ -203,8 +201,7 @@ Task<Result<void>> check_node_ready(Env env, std::string data_dir) {
   selector.data_dir = data_dir;
   SKIFF_CO_TRY(const auto client, co_await cli::make_member_client(env, selector));
   const client::Resource<api::corev1::Node> nodes(*client);
-  const api::NamespacedName key{"", process::NodeRecord::read(data_dir).node_name};
-  SKIFF_CO_TRY(const auto node, co_await nodes.get(key));
+  SKIFF_CO_TRY(const auto node, co_await nodes.get(api::NamespacedName{"", process::NodeRecord::read(data_dir).node_name}));
   const auto ready = api::find_condition(node->status(), "Ready");
   if (ready.status() != "True") co_return unavailable(ready.message());
   co_return Result<void>();
@@ -223,8 +220,7 @@ Task<void> poll_node(Env env, std::string data_dir, Result<void>* latest) {
 // A node that stays unready does not fail the installation: it may be waiting for a CNI plugin.
 Task<void> wait_for_node(Env env, std::string data_dir) {
   Result<void> ready = unavailable("the API server does not answer");
-  auto polling = poll_node(env, data_dir, &ready);
-  co_await race(std::move(polling), env.clock->sleep_for(kNodeTimeout));
+  co_await race(poll_node(env, data_dir, &ready), env.clock->sleep_for(kNodeTimeout));
   if (ready) co_return;
   std::printf("\nThe node is not ready yet: %s\n", ready.error().message.c_str());
 }
@@ -260,8 +256,7 @@ Task<Result<void>> start_service(Env env, ServiceManager* service, bool agent) {
   SKIFF_CO_TRY(const process::ServerOptions options, parse_options(agent, config_flags));
   process::exempt_cluster_from_proxy(options);
   if (service->is_hardened()) {
-    auto starting = start_control_plane(env, service, options.data_dir);
-    SKIFF_CO_CHECK(co_await std::move(starting));
+    SKIFF_CO_CHECK(co_await start_control_plane(env, service, options.data_dir));
   }
   const Result<void> started = service->restart();
   const bool ready = started && co_await wait_ready(env, service, options);
@@ -347,8 +342,7 @@ Task<Result<void>> upgrade_service(Env env, ServiceManager* service, files::Atom
     co_return done;
   }
   if (keep_if_live) {
-    auto probing = probe_api(env, requested.kubeconfig(), "/livez");
-    if (co_await std::move(probing)) {
+    if (co_await probe_api(env, requested.kubeconfig(), "/livez")) {
       upgrade.finish();
       if (service->is_hardened()) SKIFF_CO_CHECK(service->restart());
       co_return unavailable(

@@ -94,8 +94,7 @@ Task<void> EgressProxy::receive_syns() {
 
 Task<void> EgressProxy::complete_handshake(SynGate::Syn syn, Shares::Lease lease) {
   const Flow flow(syn.from, syn.to);
-  auto connecting = connect_outside(syn.to);
-  auto outside = co_await race_for(std::move(connecting), lease.revoked());
+  auto outside = co_await race_for(connect_outside(syn.to), lease.revoked());
   if (!lease || !outside || !*outside) {
     handshakes_.erase(flow);
     if (lease) gate_.refuse(syn);

@@ -98,8 +98,7 @@ Task<Result<void>> stop_node(Env env, cli::LocalCluster cluster, std::string nod
 
 Task<Result<void>> start_node(Env env, cli::LocalCluster cluster, std::string node) {
   SKIFF_CO_TRY(const ClusterLock lock, ClusterLock::acquire_intact(cluster));
-  auto connecting = cli::make_admin_client(env, cluster.file("node-1"));
-  SKIFF_CO_TRY(const auto client, co_await std::move(connecting));
+  SKIFF_CO_TRY(const auto client, co_await cli::make_admin_client(env, cluster.file("node-1")));
   SKIFF_CO_CHECK(set_stopped(cluster, node, false));
   const std::int64_t number = cli::node_number(node);
   for (const TimePoint deadline = env.clock->now() + kNodeTimeout; env.clock->now() < deadline;

@@ -37,8 +37,7 @@ Task<void> restore_labels(Env env, cli::LocalCluster cluster, client::HttpClient
     if (!settings) continue;
     std::erase_if(settings->labels,
                   [&](const auto& label) { return !label.starts_with(node + ":"); });
-    auto applying = apply_labels(client, {}, std::move(*settings));
-    const Result<void> applied = co_await std::move(applying);
+    const Result<void> applied = co_await apply_labels(client, {}, std::move(*settings));
     if (applied || applied.error().code == Code::not_found) co_return;
     log::warn("up", "failed to label a node", {{"node", node}, {"error", applied.error()}});
   }

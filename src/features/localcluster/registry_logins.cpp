@@ -143,9 +143,7 @@ Task<Result<http::Response>> RegistryLogins::respond(const http::Request* reques
     co_return Error{Code::forbidden, "only the cluster's nodes can ask for logins"};
   }
   SKIFF_CO_TRY(const auto image, runtime::ImageReference::parse(request->query.get("image")));
-  auto find = [image]() -> Result<FoundLogins> { return find_logins(image); };
-  auto finding = helpers_.run(image.name(), 2 * kHelperTimeout, std::move(find));
-  SKIFF_CO_TRY(const FoundLogins found, co_await std::move(finding));
+  SKIFF_CO_TRY(const FoundLogins found, co_await helpers_.run(image.name(), 2 * kHelperTimeout, [image]() -> Result<FoundLogins> { return find_logins(image); }));
   for (const Error& problem : found.problems) {
     log::warn("up", "failed to read a registry login", {{"error", problem}});
   }

@@ -226,14 +226,12 @@ Task<void> ServiceProxy::accept(tcp::acceptor* acceptor) {
 Task<void> ServiceProxy::serve(TcpSocket outside) {
   constexpr Duration kTimeout = 30s;
   Connection c(std::move(outside));
-  auto connecting = with_timeout(*env_.clock, kTimeout, "the connection", connect(&c));
-  c.result = co_await std::move(connecting);
+  c.result = co_await with_timeout(*env_.clock, kTimeout, "the connection", connect(&c));
   boost::system::error_code ignored;
   if (c.result) {
     c.inside.set_option(tcp::no_delay(true), ignored);
     c.outside.set_option(tcp::no_delay(true), ignored);
-    Task<void> relaying = race(c.send_requests(env_.executor), c.return_responses());
-    co_await std::move(relaying);
+    co_await race(c.send_requests(env_.executor), c.return_responses());
   }
   // Browsers open connections in advance.
   if (c.result || c.result.error().code == Code::timeout) co_return;
@@ -250,8 +248,7 @@ Task<Result<void>> ServiceProxy::check_peer(const TcpSocket* outside) {
   connection.peer_port = peer.port();
   connection.local_address = outside->local_endpoint(ec).address().to_string();
   connection.local_port = outside->local_endpoint(ec).port();
-  auto find = [connection] { return cli::peer_uid(connection); };
-  const std::optional<uid_t> uid = co_await env_.blocking->run(std::move(find));
+  const std::optional<uid_t> uid = co_await env_.blocking->run([connection] { return cli::peer_uid(connection); });
   if (uid && (*uid == 0 || *uid == owner_ || *uid == ::geteuid())) co_return Result<void>();
   co_return Error{Code::forbidden, "only the cluster's owner and root can use this port"};
 }
@@ -266,8 +263,7 @@ Task<Result<void>> ServiceProxy::connect(Connection* connection) {
   SKIFF_CO_TRY(const client::ObjectPtr service, co_await client_->get(ref));
   SKIFF_CO_TRY(const tcp::endpoint to,
                endpoint_of_service(api::corev1::Service(service->root()), name.port));
-  auto connecting = init_client_.connect(to.address().to_string(), to.port());
-  SKIFF_CO_TRY(connection->inside, co_await std::move(connecting));
+  SKIFF_CO_TRY(connection->inside, co_await init_client_.connect(to.address().to_string(), to.port()));
   co_return Result<void>();
 }
 

@@ -254,8 +254,7 @@ Task<Result<void>> add_standard_class(client::HttpClient* client, std::vector<st
   Value storage_class = wellknown::local_path_class();
   const auto metadata = api::edit<api::storagev1::StorageClass>(storage_class).metadata();
   metadata.set_name("standard").clear_annotations();  // local-path remains the default
-  const client::Ref classes{"storage.k8s.io", "v1", "storageclasses"};
-  const auto created = co_await client->create(classes, std::move(storage_class));
+  const auto created = co_await client->create(client::Ref{"storage.k8s.io", "v1", "storageclasses"}, std::move(storage_class));
   if (!created && created.error().code != Code::already_exists) co_return created.error();
   co_return Result<void>();
 }
@@ -285,8 +284,7 @@ Task<Result<void>> reconcile_cluster(Env env, cli::LocalCluster cluster,
     if (::access(cluster.file(name).c_str(), F_OK) != 0) continue;
     SKIFF_CO_CHECK(co_await remove_node(env, cluster, client.get(), name));
   }
-  auto adding_class = add_standard_class(client.get(), after.server_flags);
-  SKIFF_CO_CHECK(co_await std::move(adding_class));
+  SKIFF_CO_CHECK(co_await add_standard_class(client.get(), after.server_flags));
   // A conflict means that the user has pointed the ConfigMap at another registry.
   const Result<void> published = co_await publish_registry(client.get(), after.registry_port);
   if (!published && published.error().code != Code::conflict) co_return published;
@@ -384,8 +382,7 @@ Task<void> store_result(Task<Result<void>> work, Result<void>* result) {
 Task<Result<void>> unless_interrupted(Env env, Task<Result<void>> work) {
   boost::asio::signal_set signals(env.executor, SIGINT, SIGTERM);
   Result<void> result = Error{Code::canceled, "interrupted"};
-  auto working = store_result(std::move(work), &result);
-  co_await race(std::move(working), wait_for_interruption(&signals));
+  co_await race(store_result(std::move(work), &result), wait_for_interruption(&signals));
   co_return result;
 }
 
@@ -411,8 +408,7 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
   const TimePoint start_time = env.clock->now();
   const SupervisorStart start{
       {requested.given.contains("port"), requested.given.contains("registry-port")}, held};
-  auto reconciling = reconcile_cluster(env, cluster, before, settings, start);
-  const Result<void> ready = co_await unless_interrupted(env, std::move(reconciling));
+  const Result<void> ready = co_await unless_interrupted(env, reconcile_cluster(env, cluster, before, settings, start));
   if (!ready) {
     const bool ended = cluster.supervisor() == 0 && ready.error().code != Code::canceled;
     const Result<void> undone =

@@ -105,8 +105,7 @@ Task<void> ManifestController::run() {
   std::vector<std::string> watched;
   Backoff backoff(kInitialRetry, kResyncPeriod);
   for (;;) {
-    auto read = [directories = options_.directories] { return read_manifests(directories); };
-    ManifestFiles scan_result = co_await env_.blocking->run(std::move(read));
+    ManifestFiles scan_result = co_await env_.blocking->run([directories = options_.directories] { return read_manifests(directories); });
     if (options_.ignored) {
       std::erase_if(scan_result.files, [&](const auto& f) { return options_.ignored(f.path); });
     }
@@ -131,16 +130,14 @@ Task<void> ManifestController::run() {
 
 Task<void> ManifestController::save_record(const ManifestRecord* record) {
   if (options_.record.empty()) co_return;
-  auto write = [path = options_.record, copy = *record] { return copy.write(path); };
-  const Result<void> written = co_await env_.blocking->run(std::move(write));
+  const Result<void> written = co_await env_.blocking->run([path = options_.record, copy = *record] { return copy.write(path); });
   if (!written)
     log::warn("manifests", "failed to save the list of applied manifests",
               {{"error", written.error()}});
 }
 
 Task<bool> ManifestController::sync_files(ManifestFiles scan_result) {
-  auto read = [path = options_.record] { return ManifestRecord::read(path); };
-  const ManifestRecord before = co_await env_.blocking->run(std::move(read));
+  const ManifestRecord before = co_await env_.blocking->run([path = options_.record] { return ManifestRecord::read(path); });
   const std::vector<std::string> removed = removed_manifests(before, scan_result);
   if (scan_result.files.empty() && removed.empty()) {
     addons_.clear();
@@ -275,8 +272,7 @@ Task<Result<void>> ManifestController::sync_file(const ManifestFile* file) {
   }
   std::set<std::string> missing;
   if (known) {
-    auto find = find_missing(version.objects);
-    SKIFF_CO_TRY(missing, co_await std::move(find));
+    SKIFF_CO_TRY(missing, co_await find_missing(version.objects));
     if (missing.empty() && outcome.removed.empty()) co_return Result<void>();
   }
   Objects earlier = std::move(outcome.removed);
@@ -285,16 +281,14 @@ Task<Result<void>> ManifestController::sync_file(const ManifestFile* file) {
   outcome.message = version.warnings;
   if (!known || !missing.empty()) {
     SKIFF_CO_TRY(std::vector<Value> documents, parse_manifest(file->text));
-    auto apply = apply_objects(std::move(documents), std::move(missing));
-    outcome = co_await std::move(apply);
+    outcome = co_await apply_objects(std::move(documents), std::move(missing));
     version.warnings = outcome.message;
   }
   // An object may have been moved to a file that is still being written.
   const bool prunes =
       outcome.reason.empty() && env_.clock->now() - changed_at_ >= kPruneDelay &&
       std::ranges::all_of(versions_, [](const auto& v) { return v.second.usable(); });
-  auto find = find_removed(std::move(earlier));
-  SKIFF_CO_TRY(const Objects still_present, co_await std::move(find));
+  SKIFF_CO_TRY(const Objects still_present, co_await find_removed(std::move(earlier)));
   outcome.removed.clear();
   for (const ManifestObject& object : still_present) {
     Result<bool> deleted = false;
@@ -318,8 +312,7 @@ Task<Result<void>> ManifestController::sync_file(const ManifestFile* file) {
 Task<Result<registry::ItemPtr>> ManifestController::fetch(ManifestObject object) {
   registry::Target target{resource_of(object), object.ns, object.name, ""};
   if (!target.resource) co_return registry::ItemPtr();
-  auto request = registry_.fetch(std::move(target), registry::ListOptions());
-  Result<registry::ItemPtr> item = co_await std::move(request);
+  Result<registry::ItemPtr> item = co_await registry_.fetch(std::move(target), registry::ListOptions());
   if (!item && item.error().code == Code::not_found) co_return registry::ItemPtr();
   co_return item;
 }
@@ -420,8 +413,7 @@ Task<Result<bool>> ManifestController::prune(ManifestObject object) {
   if (!item || !is_applied_by_us(item)) co_return false;
   const ObjectPtr present = registry::object_of(item);
   if (present->annotations()[kPruneAnnotation].as_string() != "true") co_return false;
-  auto check = owns_storage(present->uid());
-  SKIFF_CO_TRY(const bool owner, co_await std::move(check));
+  SKIFF_CO_TRY(const bool owner, co_await owns_storage(present->uid()));
   if (owner) co_return false;
   client::DeleteOptions options;
   options.propagation_policy = "Background";
@@ -479,8 +471,7 @@ Task<Result<bool>> ManifestController::sync_missing_file(std::string name) {
                   objects_of(addon->status().removed_objects()), "ManifestMissing", ""};
   Objects objects = outcome.objects;
   objects.insert(objects.end(), outcome.removed.begin(), outcome.removed.end());
-  auto find = find_removed(std::move(objects));
-  SKIFF_CO_TRY(const Objects still_present, co_await std::move(find));
+  SKIFF_CO_TRY(const Objects still_present, co_await find_removed(std::move(objects)));
   if (!still_present.empty()) {
     outcome.message = "the file is missing; not deleted: " + summarize_objects(still_present);
     SKIFF_CO_CHECK(co_await update_addon(&file, std::move(outcome)));

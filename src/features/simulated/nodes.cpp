@@ -207,8 +207,7 @@ struct Nodes::State {
       }
       const TimePoint next = due.top().when;
       if (next > env.clock->now()) {
-        Task<void> sleeping = env.clock->sleep_until(next);
-        co_await race(std::move(sleeping), work_added.wait());
+        co_await race(env.clock->sleep_until(next), work_added.wait());
         continue;
       }
       co_await write_steps();

@@ -99,8 +99,7 @@ void Pool::use_tls(std::shared_ptr<const TlsContext> created) {
 
 // Reading the system's CAs is slow, so it runs off the event loop, at the first HTTPS request.
 Task<Result<void>> Pool::make_tls() {
-  auto work = [settings = options.tls] { return TlsContext::for_client(settings); };
-  auto created = co_await env.blocking->run(std::move(work));
+  auto created = co_await env.blocking->run([settings = options.tls] { return TlsContext::for_client(settings); });
   if (!created) co_return created.error();
   if (!tls) use_tls(std::move(*created));
   co_return Result<void>{};
@@ -141,10 +140,8 @@ void Pool::release_connection(const std::string& origin, std::unique_ptr<Stream>
 
 Task<Result<std::vector<Endpoint>>> Pool::look_up(Url url) {
   if (is_numeric(url.host)) co_return resolve(url.host, url.port);
-  auto work = [host = url.host, port = url.port] { return resolve(host, port); };
-  auto lookup = lookups.run(url.host + ":" + std::to_string(url.port), IsolatedCalls::kNoLimit,
-                            std::move(work));
-  co_return co_await std::move(lookup);
+  co_return co_await lookups.run(url.host + ":" + std::to_string(url.port), IsolatedCalls::kNoLimit,
+                            [host = url.host, port = url.port] { return resolve(host, port); });
 }
 
 Task<Result<std::unique_ptr<Stream>>> Pool::connect_tcp(Url url) {
@@ -165,8 +162,7 @@ Task<Result<std::unique_ptr<Stream>>> Pool::connect(Url url, std::optional<Proxy
   const Url peer = proxy ? proxy->url : url;
   Result<std::unique_ptr<Stream>> stream = co_await connect_tcp(peer);
   if (stream && proxy && url.tls) {
-    Task<Result<void>> opening = open_tunnel(stream->get(), url, proxy->authorization);
-    const Result<void> opened = co_await std::move(opening);
+    const Result<void> opened = co_await open_tunnel(stream->get(), url, proxy->authorization);
     if (!opened) stream = opened.error();
   }
   if (!stream && proxy) {
@@ -185,8 +181,7 @@ Task<Result<std::unique_ptr<Stream>>> Pool::connect(Url url, std::optional<Proxy
   // Some servers fail the handshake instead of ignoring a ticket that they cannot use.
   tls->forget_session(*(*stream)->tls());
   (*stream)->close();
-  auto retrying = connect(std::move(url), std::move(proxy), false);
-  co_return co_await std::move(retrying);
+  co_return co_await connect(std::move(url), std::move(proxy), false);
 }
 
 Client::Client(Env env, ClientOptions options)
@@ -292,15 +287,13 @@ Task<Result<std::unique_ptr<ResponseReader>>> perform(std::shared_ptr<Pool> pool
     auto response = std::make_unique<ResponseReader>(
         pool, request->origin, std::exchange(stream, nullptr), request->method == Method::head);
     if (request->body_follows) {
-      Task<void> sending = response->send_header(std::move(request->head), request->chunked);
-      co_await std::move(sending);
+      co_await response->send_header(std::move(request->head), request->chunked);
       co_return response;
     }
     Outgoing out;
     out.head = may_retry ? request->head : std::exchange(request->head, {});
     out.tail = may_retry ? request->body : std::exchange(request->body, {});
-    Task<Result<void>> exchanging = response->exchange(std::move(out));
-    const Result<void> read = co_await std::move(exchanging);
+    const Result<void> read = co_await response->exchange(std::move(out));
     if (read) co_return response;
     if (!may_retry || response->has_received()) co_return read.error();
   }
@@ -335,9 +328,8 @@ Task<Result<ClientResponse>> Client::request(ClientRequest request) {
   SKIFF_CO_TRY(Url url, Url::parse(request.url));
   Result<Prepared> prepared = prepare(pool_->options, std::move(url), request);
   if (!prepared) co_return annotate_with_request(request, prepared.error());
-  auto work = with_optional_timeout(*pool_->env.clock, request.timeout,
+  auto response = co_await with_optional_timeout(*pool_->env.clock, request.timeout,
                                     perform_buffered(pool_, &*prepared, request.max_body));
-  auto response = co_await std::move(work);
   if (!response) co_return annotate_with_request(request, response.error());
   co_return response;
 }
@@ -346,8 +338,7 @@ Task<Result<std::unique_ptr<ResponseStream>>> Client::stream(ClientRequest reque
   SKIFF_CO_TRY(Url url, Url::parse(request.url));
   Result<Prepared> prepared = prepare(pool_->options, std::move(url), request);
   if (!prepared) co_return annotate_with_request(request, prepared.error());
-  auto work = with_optional_timeout(*pool_->env.clock, request.timeout, perform(pool_, &*prepared));
-  auto response = co_await std::move(work);
+  auto response = co_await with_optional_timeout(*pool_->env.clock, request.timeout, perform(pool_, &*prepared));
   if (!response) co_return annotate_with_request(request, response.error());
   co_return std::unique_ptr<ResponseStream>(std::move(*response));
 }

@@ -401,9 +401,8 @@ Task<Result<std::unique_ptr<RequestStream>>> H2cClient::begin(ClientRequest requ
   auto call = std::make_unique<Call>(state_->env.executor, std::move(connection),
                                      request_fields(url, request, length), length == 0U);
   // A server may allow no stream at all.
-  Task<Result<void>> waiting = call->headers_sent();
   const auto sent = co_await race_for(
-      std::move(waiting), state_->env.clock->sleep_for(state_->options.connect_timeout));
+      call->headers_sent(), state_->env.clock->sleep_for(state_->options.connect_timeout));
   if (!sent || !*sent)
     co_return Error{Code::unavailable, url.authority() + " did not accept the request"};
   if (request.sent != nullptr) *request.sent = true;

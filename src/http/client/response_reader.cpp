@@ -169,8 +169,7 @@ Dialer::Dialer(Env env) : pool_(std::make_shared<Pool>(std::move(env), ClientOpt
 Task<Result<std::unique_ptr<ByteStream>>> Dialer::connect(std::string authority) {
   Result<Url> url = Url::parse("http://" + authority);
   if (!url) co_return url.error();
-  auto connecting = pool_->connect_tcp(std::move(*url));
-  Result<std::unique_ptr<Stream>> stream = co_await std::move(connecting);
+  Result<std::unique_ptr<Stream>> stream = co_await pool_->connect_tcp(std::move(*url));
   if (!stream) co_return stream.error();
   std::unique_ptr<ByteStream> bytes =
       std::make_unique<DetachedConnection>(pool_, std::move(*stream), "");

@@ -59,8 +59,7 @@ Task<Authentication> Connection::authenticate(const Request* header) {
                  header->path,   header->query,       header->headers};
     MemoryCharge charge(memory);
     charge.set(request_memory(copy));
-    auto identifying = core.remote->identify(std::move(copy), this);
-    identity = co_await std::move(identifying);
+    identity = co_await core.remote->identify(std::move(copy), this);
   }
   if (identity.authentication == Authentication::succeeded) {
     memory.mark_authenticated();
@@ -209,8 +208,7 @@ Task<bool> Connection::open_tls(std::shared_ptr<const TlsContext> tls,
 Task<bool> Connection::open(Version* version) {
   auto connection_info = std::make_shared<ConnectionInfo>(addresses_of(stream.native()));
   if (const auto tls = core.tls.load()) {
-    Task<bool> opening = open_tls(tls, connection_info.get());
-    const bool speaks_http = co_await std::move(opening);
+    const bool speaks_http = co_await open_tls(tls, connection_info.get());
     if (!speaks_http) co_return false;
     if (connection_info->client_certificate) {
       memory.mark_authenticated();

@@ -38,8 +38,7 @@ class RemoteHandler::ConnectionSide {
   void read(Task<Result<std::string>> operation);
 
   Task<Result<void>> upgrade(Headers headers) {
-    Task<Result<ByteStream*>> upgrading = exchange.upgrade(std::move(headers));
-    SKIFF_CO_TRY(stream, co_await std::move(upgrading));
+    SKIFF_CO_TRY(stream, co_await exchange.upgrade(std::move(headers)));
     co_return Result<void>();
   }
 
@@ -220,8 +219,7 @@ class RemoteHandler::RemoteStream final : public ByteStream {
   }
   Task<Result<std::string>> read() override {
     if (!unread_.empty()) co_return std::exchange(unread_, std::string());
-    auto receiving = exchange_.receive([](ConnectionSide& c) { c.read(c.stream->read()); });
-    co_return co_await std::move(receiving);
+    co_return co_await exchange_.receive([](ConnectionSide& c) { c.read(c.stream->read()); });
   }
   Task<Result<void>> write(Buffers data) override {
     return exchange_.send([data = std::move(data)](ConnectionSide& c) mutable {
@@ -242,10 +240,9 @@ class RemoteHandler::RemoteStream final : public ByteStream {
 
 Task<Result<ByteStream*>> RemoteHandler::RemoteExchange::upgrade(Headers headers) {
   begin_response();
-  auto sending = send([headers = std::move(headers)](ConnectionSide& c) mutable {
+  const Result<void> sent = co_await send([headers = std::move(headers)](ConnectionSide& c) mutable {
     c.write(c.upgrade(std::move(headers)));
   });
-  const Result<void> sent = co_await std::move(sending);
   if (!sent) {
     responded_ = sent.error().code != Code::bad_request;  // HTTP/2 refuses without responding
     co_return sent.error();
@@ -348,8 +345,7 @@ Task<void> RemoteHandler::run_handler(std::shared_ptr<Call> call) {
   const ScopeExit finish([&] { exchange.finish(failed); });
   std::exception_ptr error;
   try {
-    Task<void> handling = handler_.handle(std::move(call->request), exchange);
-    co_await std::move(handling);
+    co_await handler_.handle(std::move(call->request), exchange);
   } catch (...) {
     error = std::current_exception();
   }

@@ -31,8 +31,7 @@ Task<WebSocketLower::Transferred> WebSocketLower::read(std::span<char> into) {
 }
 
 Task<Result<void>> WebSocketLower::send_handshake() {
-  auto sending = client->upgrade(std::move(client->request));
-  SKIFF_CO_TRY(const auto response, co_await std::move(sending));
+  SKIFF_CO_TRY(const auto response, co_await client->upgrade(std::move(client->request)));
   client->response = "HTTP/1.1 101 Switching Protocols\r\n";
   for (const Headers::Field& f : response->headers()) {
     client->response.append(f.name).append(": ").append(f.value).append("\r\n");
@@ -184,8 +183,7 @@ Task<void> WebSocket::close() {
     co_await stream->async_close(ws::close_code::normal,
                                  asio::redirect_error(asio::use_awaitable, ignored));
   };
-  auto closing = send_close(&impl_->stream);
-  co_await race(std::move(closing), impl_->env.clock->sleep_for(kCloseTimeout));
+  co_await race(send_close(&impl_->stream), impl_->env.clock->sleep_for(kCloseTimeout));
 }
 
 namespace {

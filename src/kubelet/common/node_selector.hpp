@@ -13,8 +13,7 @@ inline Task<Result<void>> check_node_selector(client::Client* client, std::strin
                                               corev1::NodeSelector selector) {
   if (!selector.is_set()) co_return Result<void>();
   const client::Resource<corev1::Node> nodes(*client);
-  const api::NamespacedName key{"", name};
-  SKIFF_CO_TRY(const auto node, co_await nodes.get(key));
+  SKIFF_CO_TRY(const auto node, co_await nodes.get(api::NamespacedName{"", name}));
   if (!api::NodeAffinityTerms::require(selector.json()).allows(node->labels().json(), name)) {
     co_return invalid("no matching NodeSelectorTerms");
   }

@@ -36,9 +36,7 @@ std::map<std::string, std::string> sockets_in(const std::string& directory) {
 }  // namespace
 
 Task<Result<void>> PluginWatcher::register_plugin(std::string socket, PluginEntry* known) {
-  auto pending_call =
-      grpc::call(env_, socket, "/pluginregistration.Registration/GetInfo", "", kTimeout);
-  SKIFF_CO_TRY(const std::string response, co_await std::move(pending_call));
+  SKIFF_CO_TRY(const std::string response, co_await grpc::call(env_, socket, "/pluginregistration.Registration/GetInfo", "", kTimeout));
   SKIFF_CO_TRY(const auto info, grpc::Fields::read(response));
   Plugin plugin{info.text(1), info.text(2), info.text(3), info.texts(4)};
   if (plugin.endpoint.empty()) plugin.endpoint = socket;
@@ -46,15 +44,12 @@ Task<Result<void>> PluginWatcher::register_plugin(std::string socket, PluginEntr
   Result<void> accepted =
       Error{Code::invalid, "plugin type \"" + plugin.type + "\" is not supported"};
   if (handler != handlers_.end()) {
-    auto adding = handler->second.added(plugin);
-    accepted = co_await std::move(adding);
+    accepted = co_await handler->second.added(plugin);
   }
   grpc::Message status;
   status.number(1, accepted ? 1 : 0).text(2, accepted ? "" : accepted.error().message);
-  auto notifying =
-      grpc::call(env_, socket, "/pluginregistration.Registration/NotifyRegistrationStatus",
+  const auto acknowledged = co_await grpc::call(env_, socket, "/pluginregistration.Registration/NotifyRegistrationStatus",
                  status.take(), kTimeout);
-  const auto acknowledged = co_await std::move(notifying);
   if (!acknowledged)
     log::debug("kubelet", "failed to notify plugin of its registration status",
                {{"error", acknowledged.error()}});
@@ -63,9 +58,8 @@ Task<Result<void>> PluginWatcher::register_plugin(std::string socket, PluginEntr
 }
 
 Task<TimePoint> PluginWatcher::reconcile() {
-  auto list_sockets = [directory = directory_] { return sockets_in(directory); };
   const std::map<std::string, std::string> sockets =
-      co_await env_.blocking->run(std::move(list_sockets));
+      co_await env_.blocking->run([directory = directory_] { return sockets_in(directory); });
   for (auto it = known_.begin(); it != known_.end();) {
     const auto found = sockets.find(it->first);
     if (found != sockets.end() && found->second == it->second.identity) {
@@ -75,8 +69,7 @@ Task<TimePoint> PluginWatcher::reconcile() {
     const PluginEntry gone = it->second;
     it = known_.erase(it);
     if (!gone.registered) continue;
-    auto removing = handlers_.at(gone.plugin.type).removed(gone.plugin);
-    co_await std::move(removing);
+    co_await handlers_.at(gone.plugin.type).removed(gone.plugin);
   }
   TimePoint next = TimePoint::max();
   for (const auto& [socket, identity] : sockets) {

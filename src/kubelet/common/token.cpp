@@ -20,8 +20,7 @@ Task<Result<TokenRequestPtr>> request_token(client::Client* client, PodPtr pod,
   const std::string& account = pod->spec().service_account_name();
   const client::Ref ref =
       client::resources::kServiceAccounts.at(pod->ns(), account.empty() ? "default" : account);
-  auto creating = client->create(ref.sub("token"), std::move(request).release());
-  SKIFF_CO_TRY(ObjectPtr response, co_await std::move(creating));
+  SKIFF_CO_TRY(ObjectPtr response, co_await client->create(ref.sub("token"), std::move(request).release()));
   co_return TokenRequestPtr(std::move(response));
 }
 

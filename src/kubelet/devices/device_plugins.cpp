@@ -146,8 +146,7 @@ Task<Result<std::string>> DeviceManager::on_register(std::string request) {
 // The plugin sends its full device list on every change.
 Task<void> DeviceManager::list_and_watch(std::string name, std::uint64_t registration) {
   const std::string socket = resources_.at(name).socket;
-  auto opening = grpc::open_stream(env_, socket, "/v1beta1.DevicePlugin/ListAndWatch", "");
-  auto stream = co_await std::move(opening);
+  auto stream = co_await grpc::open_stream(env_, socket, "/v1beta1.DevicePlugin/ListAndWatch", "");
   while (stream) {
     const auto message = co_await (*stream)->next();
     PluginResource& resource = resources_.at(name);
@@ -227,10 +226,8 @@ Task<Result<void>> DeviceManager::allocate_resource(PodPtr pod, std::string cont
   Message container_request;
   for (const std::string& id : ids) container_request.item(1, id);
   const std::string socket = resources_.at(resource).socket;
-  auto calling =
-      grpc::call(env_, socket, "/v1beta1.DevicePlugin/Allocate",
+  const auto reply = co_await grpc::call(env_, socket, "/v1beta1.DevicePlugin/Allocate",
                  Message().item(1, container_request.take()).take(), kDevicePluginTimeout);
-  const auto reply = co_await std::move(calling);
   DeviceAllocation* allocation = find(uid, container, resource);
   if (allocation == nullptr) co_return Error{Code::canceled, "the pod was deleted"};
   const auto fields = reply ? Fields::read(*reply) : reply.error();
@@ -259,13 +256,11 @@ Task<Result<DeviceEdits>> DeviceManager::allocate(PodPtr pod, std::string contai
       Message ids;
       for (const std::string& id : allocation->ids) ids.item(1, id);
       const std::string socket = resources_.at(resource).socket;
-      auto calling = grpc::call(env_, socket, "/v1beta1.DevicePlugin/PreStartContainer", ids.take(),
+      const auto ready = co_await grpc::call(env_, socket, "/v1beta1.DevicePlugin/PreStartContainer", ids.take(),
                                 kDevicePluginTimeout);
-      const auto ready = co_await std::move(calling);
       if (!ready) co_return annotate(ready.error(), "PreStartContainer failed");
     }
-    auto read = [] { return read_cdi_directories(); };
-    const std::vector<Value> cdi = co_await env_.blocking->run(std::move(read));
+    const std::vector<Value> cdi = co_await env_.blocking->run([] { return read_cdi_directories(); });
     SKIFF_CO_CHECK(add_response(reply, cdi, out));
   }
   co_return out;

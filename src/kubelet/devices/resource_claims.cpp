@@ -131,8 +131,7 @@ Task<Result<Ptr<resourcev1::ResourceClaim>>> DraManager::read_claim(PodPtr pod,
                     "pod \"" + pod->key().to_string() + "\": ResourceClaim not created yet"};
   }
   const client::Resource<resourcev1::ResourceClaim> claims(client_);
-  const api::NamespacedName key{pod->ns(), name};
-  const auto claim = co_await claims.get(key);
+  const auto claim = co_await claims.get(api::NamespacedName{pod->ns(), name});
   if (!claim) co_return annotate(claim.error(), "fetch ResourceClaim " + name);
   const auto is_this_pod = [&](auto consumer) { return consumer.uid() == pod->uid(); };
   if (!(*claim)->status().reserved_for().find_if(is_this_pod).is_set()) {
@@ -150,9 +149,8 @@ Task<Result<Ptr<resourcev1::ResourceClaim>>> DraManager::read_claim(PodPtr pod,
           fmt::format("ResourceClaim {} was not created for pod {}", name, pod->name()));
     }
     // A claim is reserved for a pod that names its node, wherever its devices are.
-    auto matching = check_node_selector(&client_, options_.node_name,
+    const Result<void> matched = co_await check_node_selector(&client_, options_.node_name,
                                         (*claim)->status().allocation().node_selector());
-    const Result<void> matched = co_await std::move(matching);
     if (!matched)
       co_return annotate(matched.error(), "failed to use ResourceClaim " + name + " on this node");
   }
@@ -213,9 +211,8 @@ Task<Result<void>> DraManager::call(std::string driver, std::string method,
     const Claim& claim = claims_.at(uid);
     request.item(1, Message().text(1, claim.ns).text(2, uid).text(3, claim.name).take());
   }
-  auto pending_call = grpc::call(env_, endpoint.socket, "/" + endpoint.service + "/" + method,
+  const auto response = co_await grpc::call(env_, endpoint.socket, "/" + endpoint.service + "/" + method,
                                  request.take(), kDraDriverTimeout);
-  const auto response = co_await std::move(pending_call);
   if (!response) co_return annotate(response.error(), method);
   SKIFF_CO_TRY(const Fields fields, Fields::read(*response));
   SKIFF_CO_TRY(const grpc::Strings results, fields.map(1));
@@ -295,8 +292,7 @@ Task<Result<DeviceEdits>> DraManager::edits(PodPtr pod, std::string container) {
     }
   }
   if (names.empty()) co_return out;
-  auto read = [] { return read_cdi_directories(); };
-  const std::vector<Value> documents = co_await env_.blocking->run(std::move(read));
+  const std::vector<Value> documents = co_await env_.blocking->run([] { return read_cdi_directories(); });
   for (const std::string& id : names) SKIFF_CO_CHECK(add_cdi_device(documents, id, out));
   co_return out;
 }
@@ -378,8 +374,7 @@ Value DraManager::health(corev1::Pod pod, corev1::Container container) const {
 Task<bool> DraManager::driver_responds(std::string driver) const {
   const std::vector<Endpoint> endpoints = drivers_.at(driver);
   for (const Endpoint& endpoint : endpoints) {
-    auto checking = grpc::is_listening(env_, endpoint.socket);
-    const bool listening = co_await std::move(checking);
+    const bool listening = co_await grpc::is_listening(env_, endpoint.socket);
     if (listening) co_return true;
   }
   co_return false;
@@ -425,11 +420,9 @@ Task<Result<void>> DraManager::delete_slices(std::string driver) {
   options.field_selector = "spec.nodeName=" + options_.node_name;
   if (!driver.empty()) options.field_selector += ",spec.driver=" + driver;
   const client::Resource<resourcev1::ResourceSlice> resource(client_);
-  auto listing = resource.list("", options);
-  SKIFF_CO_TRY(const auto slices, co_await std::move(listing));
+  SKIFF_CO_TRY(const auto slices, co_await resource.list("", options));
   for (const auto& slice : slices.items) {
-    auto removing = resource.remove(slice);
-    const auto removed = co_await std::move(removing);
+    const auto removed = co_await resource.remove(slice);
     if (!removed && removed.error().code != Code::not_found) co_return removed.error();
   }
   if (!slices.items.empty()) {

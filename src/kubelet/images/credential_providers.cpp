@@ -89,8 +89,7 @@ Task<Result<std::optional<CredentialProviders::Account>>> CredentialProviders::a
     co_return out;
   }
   const client::Resource<corev1::ServiceAccount> accounts(client_);
-  const api::NamespacedName account_key{pod->ns(), name};
-  SKIFF_CO_TRY(const auto account, co_await accounts.get(account_key));
+  SKIFF_CO_TRY(const auto account, co_await accounts.get(api::NamespacedName{pod->ns(), name}));
   out.annotations = Value::object();
   for (const auto& [key, required] : provider->annotations) {
     if (account->annotations().contains(key)) {
@@ -143,11 +142,9 @@ Task<Result<runtime::Keyring>> CredentialProviders::run_plugin(const CredentialP
   program.argv.insert(program.argv.end(), provider->arguments.begin(), provider->arguments.end());
   program.environment = provider->environment;
   program.input = api::to_json(request.json());
-  auto work = [program] { return sys::run_program(program); };
   // The program's own limit does not cover one that cannot be loaded or killed.
-  auto running = plugins_.run(key_of({provider->name, account.key, image}), program.timeout + 10s,
-                              std::move(work));
-  SKIFF_CO_TRY(const sys::ProgramResult result, co_await std::move(running));
+  SKIFF_CO_TRY(const sys::ProgramResult result, co_await plugins_.run(key_of({provider->name, account.key, image}), program.timeout + 10s,
+                              [program] { return sys::run_program(program); }));
   SKIFF_CO_TRY(const Value document, read_response(*provider, result));
   const CredentialProviderResponse response(document);
   const std::string scope = scope_of(response, image);

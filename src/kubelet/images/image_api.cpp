@@ -68,8 +68,7 @@ Task<void> send_layer(BlockingPool* blocking, runtime::ImageService* images, htt
                               names.substr(std::min(slash + 1, names.size()))};
   runtime::ImageStore* store = images->store();
   if (store == nullptr) co_return exchange->respond(http::Response::text(404, "no such layer\n"));
-  auto opening = store->open_compressed(std::move(layer), std::string(request.query.get("image")));
-  const auto opened = co_await std::move(opening);
+  const auto opened = co_await store->open_compressed(std::move(layer), std::string(request.query.get("image")));
   if (!opened) {
     exchange->respond(http::Response::text(404, opened.error().message + "\n"));
     co_return;
@@ -81,8 +80,7 @@ Task<void> send_layer(BlockingPool* blocking, runtime::ImageService* images, htt
   http::Response head = http::Response::make(from == 0 ? 200 : 206, "application/octet-stream", {});
   if (!co_await exchange->start(std::move(head))) co_return;
   for (;;) {
-    auto read = [fd = file.get(), from] { return read_chunk(fd, from); };
-    auto chunk = co_await blocking->run(std::move(read));
+    auto chunk = co_await blocking->run([fd = file.get(), from] { return read_chunk(fd, from); });
     if (!chunk) {
       exchange->abort();
       co_return;

@@ -78,8 +78,7 @@ bool ImagePuller::always_pulls(const PullRequest& request, const runtime::Image&
 Task<bool> ImagePuller::would_pull(PodPtr pod, std::string container) {
   const auto request = request_for(*pod, container);
   if (!request) co_return false;
-  auto finding = usable_image(pod, *request);
-  const std::optional<runtime::Image> local = co_await std::move(finding);
+  const std::optional<runtime::Image> local = co_await usable_image(pod, *request);
   co_return !local;
 }
 
@@ -128,8 +127,7 @@ Task<PullOutcome> ImagePuller::ensure_volume(PodPtr pod, std::string container,
 
 Task<PullOutcome> ImagePuller::ensure_image(PodPtr pod, PullRequest request) {
   PullOutcome out;
-  auto finding = usable_image(pod, request);
-  std::optional<runtime::Image> local = co_await std::move(finding);
+  std::optional<runtime::Image> local = co_await usable_image(pod, request);
   if (local) {
     events_.event(*pod, "Normal", "Pulled",
                   "Container image \"" + request.image + "\" already present on machine",

@@ -307,8 +307,7 @@ Task<void> NodeReporter::register_node() {
       for (const std::string& text : options_.node_taints) {
         node.edit().spec().taints().add(parse_taint(text));
       }
-      auto creating = nodes_.create(std::move(node));
-      known = co_await std::move(creating);
+      known = co_await nodes_.create(std::move(node));
     } else if (known) {
       // Only the presence of a role counts, but pods select its value, which is "true" in k3s.
       for (const auto& [key, value] : options_.node_labels) {
@@ -320,8 +319,7 @@ Task<void> NodeReporter::register_node() {
         if (value.empty()) annotations.set(key, Value());  // which a merge patch removes
       }
       node.edit().metadata().set_annotations(api::MapView<std::string>(annotations));
-      auto patching = nodes_.patch(key_, api::PatchType::merge, std::move(node));
-      known = co_await std::move(patching);
+      known = co_await nodes_.patch(key_, api::PatchType::merge, std::move(node));
     }
     // An unchanged Node's revision may be very old, so a first registration leaves this.
     if (known && existed_at_ != 0) existed_at_ = client::revision_of(*known->object());
@@ -368,8 +366,7 @@ Task<Result<void>> NodeReporter::write_status() {
     status.edit().addresses().add().json().set("$patch", "replace");
     Document<corev1::Node> patch;
     patch.edit().set_status(std::move(status));
-    auto patching = nodes_.patch(key_, api::PatchType::strategic, std::move(patch), "status");
-    SKIFF_CO_CHECK(co_await std::move(patching));
+    SKIFF_CO_CHECK(co_await nodes_.patch(key_, api::PatchType::strategic, std::move(patch), "status"));
   }
   status_written_ = now;
   co_return Result<void>();

@@ -159,11 +159,10 @@ Task<void> ContainerRecords::prune(std::string name) {
     if (!status) continue;
     // A crash loop would otherwise leave two files for each restart.
     const std::string directory = pod_directory();
-    auto remove = [&] {
+    co_await ctx_.env.blocking->run([&] {
       remove_container_log(ctx_.options, *status);
       remove_termination_message(directory, *status);
-    };
-    co_await ctx_.env.blocking->run(std::move(remove));
+    });
   }
 }
 
@@ -200,11 +199,10 @@ Task<void> ContainerRecords::read_termination_messages() {
 }
 
 Task<api::Document<corev1::Pod>> ContainerRecords::restore() {
-  auto read = [path = pod_directory() + kCheckpointFile]() -> Result<Value> {
+  const Result<Value> checkpoint = co_await ctx_.env.blocking->run([path = pod_directory() + kCheckpointFile]() -> Result<Value> {
     SKIFF_TRY(const std::string json, files::read(path));
     return api::parse_json(json);
-  };
-  const Result<Value> checkpoint = co_await ctx_.env.blocking->run(std::move(read));
+  });
   api::Document<corev1::Pod> pod(*pod_);
   if (checkpoint) {
     const corev1::PodStatus saved(*checkpoint);
@@ -264,10 +262,9 @@ Task<void> ContainerRecords::save() {
       .set_container_statuses(current->container_statuses())
       .set_ephemeral_container_statuses(current->ephemeral_container_statuses());
   lists.edit().json().set(kRestartsKey, std::move(restarts));
-  auto write = [directory = pod_directory(), json = api::to_json(lists.json()), durable] {
+  const Result<void> written = co_await ctx_.env.blocking->run([directory = pod_directory(), json = api::to_json(lists.json()), durable] {
     return write_checkpoint(directory, json, durable);
-  };
-  const Result<void> written = co_await ctx_.env.blocking->run(std::move(write));
+  });
   if (written) {
     saved_states_ = std::move(states);
   } else {

@@ -72,8 +72,7 @@ Task<std::optional<TimePoint>> ContainerStarter::start(std::string name) {
     co_return problem->retry_at;
   }
   const auto before = containers_.newest(name);
-  Task<Result<void>> starting = create_and_start(name, std::move(*pulled->image));
-  const Result<void> started = co_await std::move(starting);
+  const Result<void> started = co_await create_and_start(name, std::move(*pulled->image));
   if (started) co_return std::nullopt;
   // A container that exits immediately is handled like any other exited container.
   const auto after = containers_.newest(name);
@@ -117,11 +116,9 @@ std::optional<TimePoint> ContainerStarter::update_back_off(corev1::Container con
 }
 
 Task<std::optional<PullOutcome>> ContainerStarter::pull(std::string name) {
-  Task<bool> checking = ctx_.puller.would_pull(pod_.ptr(), name);
-  const bool needs_pull = co_await std::move(checking);
+  const bool needs_pull = co_await ctx_.puller.would_pull(pod_.ptr(), name);
   if (needs_pull) pod_.publish_status();
-  Task<PullOutcome> pulling = ctx_.puller.ensure(pod_.ptr(), name);
-  co_return co_await race_for(std::move(pulling), pod_.wait_ending());
+  co_return co_await race_for(ctx_.puller.ensure(pod_.ptr(), name), pod_.wait_ending());
 }
 
 // The image that this container ran last. Using it without the registry gives the pod nothing that
@@ -147,13 +144,11 @@ Task<std::optional<PullError>> ContainerStarter::mount_image_volumes(std::string
       co_return PullError{kCreateError, "image volumes require the built-in container runtime",
                           TimePoint::max()};
     }
-    Task<PullOutcome> pulling = ctx_.puller.ensure_volume(pod, name, volume);
-    const auto outcome = co_await race_for(std::move(pulling), pod_.wait_ending());
+    const auto outcome = co_await race_for(ctx_.puller.ensure_volume(pod, name, volume), pod_.wait_ending());
     if (!outcome) co_return PullError{"ContainerCreating", "", TimePoint::max()};
     if (!outcome->image) co_return outcome->problem;
     const runtime::Image& image = *outcome->image;
-    auto mounting = ctx_.volumes.mount_image(pod, volume, image.id, image.layers);
-    const Result<void> mounted = co_await std::move(mounting);
+    const Result<void> mounted = co_await ctx_.volumes.mount_image(pod, volume, image.id, image.layers);
     if (!mounted) {
       co_return PullError{kCreateError, mounted.error().message,
                           ctx_.env.clock->now() + kStartRetryDelay};
@@ -188,8 +183,7 @@ Task<Result<runtime::ContainerConfig>> ContainerStarter::make_config(PodPtr pod,
   const corev1::Container container = find_container(*pod, name);
   EnvironmentSources sources = ctx_.sources(sandbox_.ip(), sandbox_.second_ip());
   sources.max_bytes = environments_.reserve(name);
-  auto building = make_environment(pod, name, std::move(sources), &ctx_.objects);
-  const Result<Environment> environment = co_await std::move(building);
+  const Result<Environment> environment = co_await make_environment(pod, name, std::move(sources), &ctx_.objects);
   if (!environment) co_return report_failure(name, kConfigError, environment.error());
   auto config = container_config(*pod, container, image, *environment, ctx_.options);
   if (!config) co_return report_failure(name, kConfigError, config.error());
@@ -246,8 +240,7 @@ Task<void> ContainerStarter::report_blocked(std::string name) {
 
 template <class T>
 Task<Result<T>> ContainerStarter::await_runtime_call(std::string name, Task<Result<T>> call) {
-  Task<void> reporting = report_blocked(name);
-  std::optional<Result<T>> result = co_await race_for(std::move(call), std::move(reporting));
+  std::optional<Result<T>> result = co_await race_for(std::move(call), report_blocked(name));
   if (!result) co_return Error{Code::canceled, "the pod was stopped before the container started"};
   co_return std::move(*result);
 }
@@ -271,11 +264,9 @@ Task<Result<void>> ContainerStarter::confirm_images(std::string id) {
 Task<Result<void>> ContainerStarter::create_and_start(std::string name, runtime::Image image) {
   const PodPtr pod = pod_.ptr();
   const corev1::Container container = find_container(*pod, name);
-  auto configuring = make_config(pod, name, std::move(image));
-  SKIFF_CO_TRY(runtime::ContainerConfig config, co_await std::move(configuring));
+  SKIFF_CO_TRY(runtime::ContainerConfig config, co_await make_config(pod, name, std::move(image)));
   const int attempt = static_cast<int>(config.attempt);
-  auto locking = ctx_.volumes.lock(pod->uid());
-  VolumeManager::Lock lock = co_await std::move(locking);
+  VolumeManager::Lock lock = co_await ctx_.volumes.lock(pod->uid());
   const Result<void> prepared = co_await ctx_.volumes.prepare_mounts(pod, &config);
   if (!prepared) co_return report_failure(name, kCreateError, prepared.error());
   auto creating =
@@ -293,9 +284,8 @@ Task<Result<void>> ContainerStarter::create_and_start(std::string name, runtime:
   pod_.event("Normal", "Created", "Container created", name);
   containers_.add(name, *id, attempt);
   resize_.set_actuated(container);
-  auto starting = await_runtime_call(name, ctx_.runtime.start_container(*id));
   const Result<void> started =
-      co_await measure_runtime(ctx_.env, "start_container", std::move(starting));
+      co_await measure_runtime(ctx_.env, "start_container", await_runtime_call(name, ctx_.runtime.start_container(*id)));
   lock.reset();
   count_started_container(ctx_.env, *pod, name);
   co_await link_log(name);
@@ -310,8 +300,7 @@ Task<void> ContainerStarter::link_log(std::string name) {
   const auto sandbox = ctx_.runtime.sandbox_status(sandbox_.id());
   const auto container = containers_.newest(name);
   if (!sandbox || !container || container->log_path.empty()) co_return;
-  auto link = [&] { return link_container_log(ctx_.options, sandbox->config, *container); };
-  const Result<void> linked = co_await ctx_.env.blocking->run(std::move(link));
+  const Result<void> linked = co_await ctx_.env.blocking->run([&] { return link_container_log(ctx_.options, sandbox->config, *container); });
   if (!linked)
     pod_.log_warning("failed to link a container log for log collectors", linked.error());
 }
@@ -325,8 +314,7 @@ Task<void> ContainerStarter::run_post_start(corev1::Container container, std::st
   const std::string& name = container.name();
   pod_.event("Warning", "FailedPostStartHook", "PostStartHook failed: " + ended->error().message,
              name);
-  Task<void> stopping = stopper_.stop_one(name, id, pod_.grace_period());
-  co_await std::move(stopping);
+  co_await stopper_.stop_one(name, id, pod_.grace_period());
 }
 
 }  // namespace skiff::kubelet

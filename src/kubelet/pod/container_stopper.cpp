@@ -54,15 +54,13 @@ Task<void> ContainerStopper::stop(Target target, Duration grace, Turns turns) {
   for (Backoff delays(1s, 10s);;) {
     const TimePoint start = clock.now();
     if (with_hook) {
-      auto running = run_hook(&pod_, container, hook, id, sandbox_.probe_address(), grace);
-      const Result<void> done = co_await std::move(running);
+      const Result<void> done = co_await run_hook(&pod_, container, hook, id, sandbox_.probe_address(), grace);
       if (!done)
         pod_.event("Warning", "FailedPreStopHook", "PreStopHook failed: " + done.error().message);
       with_hook = !done && done.error().reason == runtime::kRuntimeFailed;
     }
     if (turns && target.turn > 0) {
-      Task<void> waiting = wait_for_turn(target.turn, turns);
-      co_await race(std::move(waiting), clock.sleep_until(start + grace));
+      co_await race(wait_for_turn(target.turn, turns), clock.sleep_until(start + grace));
     }
     const Duration used = std::chrono::floor<std::chrono::seconds>(clock.now() - start);
     const Duration timeout = std::max(grace - used, kMinGracePeriod);
@@ -90,14 +88,12 @@ Task<void> ContainerStopper::kill(std::vector<Kill> kills) {
                k.name);
     if (restarts) containers_.mark(k.name, k.replaces() ? Restart::replaced : Restart::unhealthy);
     co_await containers_.save();
-    Task<void> stopping = stop_one(k.name, k.id, grace);
-    co_await std::move(stopping);
+    co_await stop_one(k.name, k.id, grace);
   }
 }
 
 Task<void> ContainerStopper::take_turn(Target target, Duration grace, Turns turns) {
-  Task<void> stopping = pod_.retry([&] { return stop(target, grace, turns); });
-  co_await std::move(stopping);
+  co_await pod_.retry([&] { return stop(target, grace, turns); });
   turns->erase(turns->find(target.turn));
   pod_.notify_changed();
 }

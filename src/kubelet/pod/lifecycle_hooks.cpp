@@ -8,14 +8,12 @@ namespace {
 
 // As upstream, any response is a success.
 Task<Result<void>> send_hook_request(ManagedPod* pod, http::ClientRequest request) {
-  auto getting = http_get(&pod->context().probes, request);
-  auto response = co_await std::move(getting);
+  auto response = co_await http_get(&pod->context().probes, request);
   if (!response && response.error().reason == http::kPeerWithoutTls) {
     request.url.replace(0, request.url.find(':'), "http");
     constexpr std::string_view kCredentials = "Authorization";
     request.headers.erase(kCredentials);
-    auto retrying = http_get(&pod->context().probes, request);
-    SKIFF_CO_TRY(response, co_await std::move(retrying));
+    SKIFF_CO_TRY(response, co_await http_get(&pod->context().probes, request));
     pod->event("Warning", "LifecycleHTTPFallback",
                "The server of an HTTPS lifecycle hook does not use TLS; the hook used HTTP");
   }
@@ -40,8 +38,7 @@ Task<Result<void>> run_hook(ManagedPod* pod, corev1::Container container,
   const Context& ctx = pod->context();
   const bool has_timeout = timeout > Duration(0);
   if (hook.has_exec()) {
-    auto running = ctx.runtime.exec_sync(id, api::to_vector(hook.exec().command()), timeout);
-    SKIFF_CO_TRY(const runtime::ExecResult result, co_await std::move(running));
+    SKIFF_CO_TRY(const runtime::ExecResult result, co_await ctx.runtime.exec_sync(id, api::to_vector(hook.exec().command()), timeout));
     if (result.exit_code == 0) co_return Result<void>();
     // As upstream, the output stays out of Events: it may contain secrets.
     co_return unavailable(fmt::format("command exited with {}", result.exit_code));
@@ -57,8 +54,7 @@ Task<Result<void>> run_hook(ManagedPod* pod, corev1::Container container,
                http_request(hook.http_get(), container, address, "kube-lifecycle"));
   auto sending = send_hook_request(pod, std::move(request));
   if (!has_timeout) co_return co_await std::move(sending);
-  auto limited = with_timeout(*ctx.env.clock, timeout, "the HTTP hook", std::move(sending));
-  co_return co_await std::move(limited);
+  co_return co_await with_timeout(*ctx.env.clock, timeout, "the HTTP hook", std::move(sending));
 }
 
 }  // namespace skiff::kubelet

@@ -134,10 +134,9 @@ StaticPods::Manifests StaticPods::read_directory(const std::string& directory,
 
 Task<void> StaticPods::read_manifests() {
   if (options_.static_pods.empty()) co_return;
-  auto read_files = [directory = options_.static_pods, node = options_.node_name] {
+  manifests_ = co_await env_.blocking->run([directory = options_.static_pods, node = options_.node_name] {
     return read_directory(directory, node);
-  };
-  manifests_ = co_await env_.blocking->run(std::move(read_files));
+  });
   for (const std::string& text : options_.builtin_pods) {
     Result<api::Document<corev1::Pod>> pod = static_pod(text, options_.node_name);
     if (pod) {
@@ -254,8 +253,7 @@ Task<Result<void>> StaticPods::delete_stale_mirrors() {
     if (!pod || !is_mirror_of(*mirror, *pod) || mirror->deleting()) stale.push_back(mirror);
   }
   for (const PodPtr& mirror : stale) {
-    auto deleting = statuses_.finish(mirror, std::nullopt);
-    SKIFF_CO_CHECK(co_await std::move(deleting));
+    SKIFF_CO_CHECK(co_await statuses_.finish(mirror, std::nullopt));
     statuses_.forget(mirror->uid());
   }
   co_return Result<void>();
@@ -287,8 +285,7 @@ Task<Result<void>> StaticPods::sync_mirror(api::NamespacedName key) {
       .set_name(options_.node_name)
       .set_uid(node->uid());
   const client::Ref ref = kPods.in(key.ns);
-  auto creating = client_.create(ref, std::move(mirror).release());
-  const auto created = co_await std::move(creating);
+  const auto created = co_await client_.create(ref, std::move(mirror).release());
   if (created || created.error().code == Code::already_exists) co_return Result<void>();
   co_return annotate(created.error(), key.to_string());
 }
@@ -302,8 +299,7 @@ Task<void> StaticPods::run_mirrors() {
     Result<void> outcome = co_await delete_stale_mirrors();
     const std::vector<PodPtr> pods = all();
     for (const PodPtr& pod : pods) {
-      auto syncing = sync_mirror(pod->key());
-      const Result<void> synced = co_await std::move(syncing);
+      const Result<void> synced = co_await sync_mirror(pod->key());
       if (!synced) outcome = synced;
     }
     if (outcome) last_failure.clear();

@@ -7,10 +7,9 @@ namespace skiff::kubelet {
 
 Task<void> PodWorker::load_checkpoints() {
   PodLifecycle& lifecycle = pod_.lifecycle();
-  auto read = [&root = ctx_.options.root_dir, uid = pod_->uid()] {
+  Result<TerminalState> state = co_await ctx_.env.blocking->run([&root = ctx_.options.root_dir, uid = pod_->uid()] {
     return read_terminal_state(root, uid);
-  };
-  Result<TerminalState> state = co_await ctx_.env.blocking->run(std::move(read));
+  });
   if (state) {
     lifecycle.restore(std::move(*state));
   } else if (state.error().code != Code::not_found) {
@@ -25,11 +24,10 @@ Task<void> PodWorker::load_checkpoints() {
 }
 
 Task<void> PodWorker::save_terminal_state() {
-  auto write = [&root = ctx_.options.root_dir, uid = pod_->uid(),
+  const Result<void> written = co_await ctx_.env.blocking->run([&root = ctx_.options.root_dir, uid = pod_->uid(),
                 state = pod_.lifecycle().checkpoint()] {
     return write_terminal_state(root, uid, state);
-  };
-  const Result<void> written = co_await ctx_.env.blocking->run(std::move(write));
+  });
   // The pod is stopped regardless: it may have been evicted because the disk is full.
   if (!written) pod_.log_warning("failed to write the terminal state of a pod", written.error());
 }
@@ -102,15 +100,13 @@ Task<void> PodWorker::remove_from_node() {
     co_await clock.sleep_for(1s);
   }
   co_await sandbox_.remove_with_containers();
-  auto remove_files = [&root = ctx_.options.root_dir, uid] {
+  co_await ctx_.env.blocking->run([&root = ctx_.options.root_dir, uid] {
     remove_pod_logs(root, [&](const std::string& other) { return other == uid; });
     (void)remove_terminal_state(root, uid);  // the kubelet retries after the worker has ended
-  };
-  co_await ctx_.env.blocking->run(std::move(remove_files));
+  });
   ctx_.puller.forget(uid);
   while (!pod_.removed()) {
-    Task<Result<void>> finishing = ctx_.statuses.finish(pod_.ptr(), final_status);
-    const Result<void> done = co_await std::move(finishing);
+    const Result<void> done = co_await ctx_.statuses.finish(pod_.ptr(), final_status);
     if (done) break;
     pod_.log_warning("failed to delete pod from the API server", done.error());
     co_await clock.sleep_for(1s);

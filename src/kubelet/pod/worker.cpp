@@ -164,8 +164,7 @@ Task<void> PodWorker::manage() {
   const std::string uid = pod_->uid();
   SyncTrigger& trigger = pod_.sync_trigger();
   if (!sandbox_.exists()) first_seen_ = env.clock->now();
-  Task<void> loading = pod_.retry([this] { return load_checkpoints(); });
-  co_await std::move(loading);
+  co_await pod_.retry([this] { return load_checkpoints(); });
   for (int failures = 0; !pod_.stopping();) {
     TimePoint next = TimePoint::max();
     try {
@@ -192,8 +191,7 @@ Task<void> PodWorker::manage() {
   const Activity activity("termination", key.ns, key.name, "v1/pods", uid);
   // After a forced deletion it cannot crash repeatedly: the next process finds only an orphan.
   while (activity.quarantined() && !pod_.removed()) co_await trigger.wait(TimePoint::max());
-  Task<void> removing = pod_.retry([this] { return remove_from_node(); });
-  co_await std::move(removing);
+  co_await pod_.retry([this] { return remove_from_node(); });
 }
 
 Task<TimePoint> PodWorker::sync() {
@@ -234,8 +232,7 @@ Task<Result<void>> PodWorker::admit() {
   if (!sandbox_.exists() && (needs_labels || is_first_admission(*pod_))) {
     // A rejection is final, so it must not rest on a cache that is older than the scheduler's.
     const client::Resource<corev1::Node> nodes(ctx_.client);
-    const api::NamespacedName key{"", ctx_.options.node_name};
-    const auto current = co_await nodes.get(key);
+    const auto current = co_await nodes.get(api::NamespacedName{"", ctx_.options.node_name});
     // A Node that is not registered has no taints.
     const bool known = current || (current.error().code == Code::not_found && !needs_labels);
     if (!known && !is_static_uid(pod_->uid())) co_return current.error();

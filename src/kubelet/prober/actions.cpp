@@ -63,15 +63,12 @@ Task<Result<void>> connect_and_close(IsolatedCalls* lookups, std::string host, s
   boost::system::error_code is_name;
   asio::ip::make_address(host, is_name);
   if (is_name) {
-    auto resolve = [host] { return http::resolve_addresses(host); };
-    auto resolving = lookups->run(host, IsolatedCalls::kNoLimit, std::move(resolve));
-    SKIFF_CO_TRY(addresses, co_await std::move(resolving));
+    SKIFF_CO_TRY(addresses, co_await lookups->run(host, IsolatedCalls::kNoLimit, [host] { return http::resolve_addresses(host); }));
   }
   Result<void> connected = unavailable(host + " has no address");
   for (const std::string& address : addresses) {
     Socket socket(co_await asio::this_coro::executor);
-    auto connecting = connect(&socket, address, port);
-    connected = co_await std::move(connecting);
+    connected = co_await connect(&socket, address, port);
     if (connected) break;
   }
   co_return connected;
@@ -142,8 +139,7 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> http_get(http::Client* clien
                                                              http::ClientRequest request) {
   constexpr int kMaxRedirects = 10;
   for (int i = 0; i < kMaxRedirects; ++i) {
-    auto sending = client->stream(request);
-    auto response = co_await std::move(sending);
+    auto response = co_await client->stream(request);
     if (!response || !follow_redirect(**response, request)) co_return std::move(response);
   }
   co_return unavailable(fmt::format("stopped after {} redirects", kMaxRedirects));
@@ -165,8 +161,7 @@ Task<Result<void>> check_tcp(Clock* clock, IsolatedCalls* lookups,
   SKIFF_CO_TRY(const std::int64_t port, port_of(action.port(), container));
   const std::string host = action.host().empty() ? address : action.host();
   std::string what = "dial tcp " + join_host_port(host, port);
-  Task<Result<void>> attempt = connect_and_close(lookups, host, static_cast<std::uint16_t>(port));
-  co_return co_await with_timeout<void>(*clock, timeout, std::move(what), std::move(attempt));
+  co_return co_await with_timeout<void>(*clock, timeout, std::move(what), connect_and_close(lookups, host, static_cast<std::uint16_t>(port)));
 }
 
 Task<Result<void>> check_grpc_health(std::string host, std::uint16_t port, std::string service) {
@@ -175,10 +170,8 @@ Task<Result<void>> check_grpc_health(std::string host, std::uint16_t port, std::
   grpc::CallHeaders headers;
   headers.authority = join_host_port(host, port);
   headers.user_agent = "kube-probe/" + api::release().text();
-  auto calling =
-      grpc::call_over_tcp(std::move(socket), std::move(headers), "/grpc.health.v1.Health/Check",
+  const auto response = co_await grpc::call_over_tcp(std::move(socket), std::move(headers), "/grpc.health.v1.Health/Check",
                           grpc::Message().text(1, service).take());
-  const auto response = co_await std::move(calling);
   if (!response) co_return unavailable("health rpc probe failed: " + response.error().message);
   co_return check_serving(*response);
 }

@@ -166,8 +166,7 @@ Task<Result<KubeletAuth::UserInfo>> KubeletAuth::identify(const http::Request* r
   }
   api::Document<TokenReview> token_review;
   token_review.edit().spec().set_token(bearer_token(*request));
-  auto creating = client::Resource<TokenReview>(client_).create(std::move(token_review));
-  SKIFF_CO_TRY(const auto response, co_await std::move(creating));
+  SKIFF_CO_TRY(const auto response, co_await client::Resource<TokenReview>(client_).create(std::move(token_review)));
   const auto status = response->status();
   if (!status.authenticated()) co_return Error{Code::unauthorized, "Unauthorized"};
   out.name = status.user().username();
@@ -189,8 +188,7 @@ Task<Result<bool>> KubeletAuth::is_allowed(UserInfo user, std::string verb,
       .set_resource("nodes")
       .set_subresource(subresource)
       .set_name(options_.node_name);
-  auto creating = client::Resource<SubjectAccessReview>(client_).create(std::move(access_review));
-  SKIFF_CO_TRY(const auto response, co_await std::move(creating));
+  SKIFF_CO_TRY(const auto response, co_await client::Resource<SubjectAccessReview>(client_).create(std::move(access_review)));
   co_return response->status().allowed();
 }
 

@@ -186,9 +186,8 @@ Task<void> serve_node_log(Env env, std::string root, bool allow_query, const htt
     return std::make_shared<NodeLog>(std::move(found));
   };
   IsolatedCalls calls(env);
-  auto opening = calls.run("open", query ? kJournalTimeout + kLogFileTimeout : kLogFileTimeout,
+  const Result<std::shared_ptr<NodeLog>> opened = co_await calls.run("open", query ? kJournalTimeout + kLogFileTimeout : kLogFileTimeout,
                            std::move(open));
-  const Result<std::shared_ptr<NodeLog>> opened = co_await std::move(opening);
   if (!opened) {
     const Code code = opened.error().code;
     const int status = code == Code::not_found ? 404
@@ -208,11 +207,9 @@ Task<void> serve_node_log(Env env, std::string root, bool allow_query, const htt
   http::Response head = http::Response::make(200, log->content_type, {});
   if (!co_await exchange->start(std::move(head))) co_return;
   for (std::size_t offset = 0; offset < log->size;) {
-    auto read = [log, offset] {
+    Result<std::string> chunk = co_await calls.run("read", kLogFileTimeout, [log, offset] {
       return read_log_chunk(*log, offset, std::min(log->size - offset, kLogChunkBytes));
-    };
-    auto reading = calls.run("read", kLogFileTimeout, std::move(read));
-    Result<std::string> chunk = co_await std::move(reading);
+    });
     if (!chunk) exchange->abort();
     if (!chunk || chunk->empty()) break;
     offset += chunk->size();

@@ -63,8 +63,7 @@ Result<PortForward::ConnectionPtr> PortForward::new_connection() {
 }
 
 Task<void> PortForward::run(std::vector<std::uint16_t> ports) {
-  Task<void> serving = serve(std::move(ports));
-  co_await race(std::move(serving), quota_.revoked());
+  co_await race(serve(std::move(ports)), quota_.revoked());
   tasks_.cancel();
   co_await tasks_.join();
 }

@@ -129,8 +129,7 @@ Task<Result<std::optional<std::string>>> file_value(PodPtr pod, corev1::FileKeyS
   const std::string& path = ref.path();
   Result<std::string> text = Error{Code::invalid, "this node does not support fileKeyRef"};
   if (sources->read_file) {
-    Task<Result<std::string>> reading = sources->read_file(pod, ref.volume_name(), path);
-    text = co_await std::move(reading);
+    text = co_await sources->read_file(pod, ref.volume_name(), path);
   }
   if (!text) {
     if (ref.optional() && text.error().code == Code::not_found)

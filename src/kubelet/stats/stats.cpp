@@ -156,10 +156,9 @@ void StatsProvider::set_node_stats(api::Editor<statsapi::NodeStats> out, const N
 
 Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
   const auto containers = co_await runtime_.container_stats("");
-  auto read_usage = [root = options_.root_dir, images = runtime_.info().image_directory] {
+  const Signals host = co_await env_.blocking->run([root = options_.root_dir, images = runtime_.info().image_directory] {
     return measure_signals(root, images);
-  };
-  const Signals host = co_await env_.blocking->run(std::move(read_usage));
+  });
   const auto node_usage = co_await measure_node(host.node);
   const WallTime at = env_.clock->wall();
   std::erase_if(samples_, [&](const auto& s) { return at - s.second.at > kSampleTtl; });
@@ -214,8 +213,7 @@ std::map<std::string, int> StatsProvider::network_processes() const {
 }
 
 Task<std::vector<InterfaceUsage>> StatsProvider::network_usage(int pid) {
-  auto read = [pid] { return read_network_usage(pid); };
-  co_return co_await env_.blocking->run(std::move(read));
+  co_return co_await env_.blocking->run([pid] { return read_network_usage(pid); });
 }
 
 }  // namespace skiff::kubelet

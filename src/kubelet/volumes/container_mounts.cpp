@@ -127,8 +127,7 @@ Task<Result<void>> VolumeManager::prepare_mounts(PodPtr pod, runtime::ContainerC
     SKIFF_CHECK(prepare_nested_mounts(from_api, config));
     return std::move(config.mounts);
   };
-  auto preparing = isolated(pod->uid() + " mount points " + container->name, std::move(prepare));
-  SKIFF_CO_TRY(container->mounts, co_await std::move(preparing));
+  SKIFF_CO_TRY(container->mounts, co_await isolated(pod->uid() + " mount points " + container->name, std::move(prepare)));
   co_return Result<void>();
 }
 

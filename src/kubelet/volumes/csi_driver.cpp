@@ -59,8 +59,7 @@ std::string CsiDriver::encode(const CsiVolumeCapability& capability) const {
 }
 
 Task<Result<CsiNodeInfo>> CsiDriver::initialize() {
-  auto pending_call = call("/csi.v1.Node/NodeGetCapabilities", "");
-  SKIFF_CO_TRY(const std::string response, co_await std::move(pending_call));
+  SKIFF_CO_TRY(const std::string response, co_await call("/csi.v1.Node/NodeGetCapabilities", ""));
   SKIFF_CO_TRY(const Fields capabilities, Fields::read(response));
   capabilities_.clear();
   for (const std::string_view one : capabilities.items(1)) {
@@ -77,9 +76,8 @@ Task<Result<DiskUsage>> CsiDriver::volume_stats(std::string handle, std::string 
   constexpr std::uint64_t kBytes = 1, kInodes = 2;  // VolumeUsage.Unit
   constexpr Duration kStatsTimeout = 3s;            // a scrape is waiting
   std::string request = Message().text(1, handle).text(2, target).text(3, staging).take();
-  auto calling = grpc::call(env_, socket_, "/csi.v1.Node/NodeGetVolumeStats", std::move(request),
-                            kStatsTimeout);
-  SKIFF_CO_TRY(const std::string response, co_await std::move(calling));
+  SKIFF_CO_TRY(const std::string response, co_await grpc::call(env_, socket_, "/csi.v1.Node/NodeGetVolumeStats", std::move(request),
+                            kStatsTimeout));
   SKIFF_CO_TRY(const Fields fields, Fields::read(response));
   DiskUsage out;
   for (const std::string_view item : fields.items(1)) {
@@ -97,8 +95,7 @@ Task<Result<DiskUsage>> CsiDriver::volume_stats(std::string handle, std::string 
 }
 
 Task<Result<CsiNodeInfo>> CsiDriver::node_info() {
-  auto node_info_call = call("/csi.v1.Node/NodeGetInfo", "");
-  SKIFF_CO_TRY(const std::string response, co_await std::move(node_info_call));
+  SKIFF_CO_TRY(const std::string response, co_await call("/csi.v1.Node/NodeGetInfo", ""));
   SKIFF_CO_TRY(const Fields info, Fields::read(response));
   CsiNodeInfo out;
   out.node_id = info.text(1);
@@ -116,15 +113,13 @@ Task<Result<void>> CsiDriver::stage(CsiVolume v, std::string staging, Strings se
   Message request;
   request.text(1, v.handle).map(2, v.publish_context).text(3, staging);
   request.item(4, encode(v.capability)).map(5, secrets).map(6, v.volume_context);
-  auto calling = call("/csi.v1.Node/NodeStageVolume", request.take());
-  const auto done = co_await std::move(calling);
+  const auto done = co_await call("/csi.v1.Node/NodeStageVolume", request.take());
   co_return done ? Result<void>() : done.error();
 }
 
 Task<Result<void>> CsiDriver::unstage(std::string handle, std::string staging) {
   std::string request = Message().text(1, handle).text(2, staging).take();
-  auto calling = call("/csi.v1.Node/NodeUnstageVolume", std::move(request));
-  const auto done = co_await std::move(calling);
+  const auto done = co_await call("/csi.v1.Node/NodeUnstageVolume", std::move(request));
   co_return done ? Result<void>() : done.error();
 }
 
@@ -134,15 +129,13 @@ Task<Result<void>> CsiDriver::publish(CsiVolume v, std::string staging, std::str
   request.text(1, v.handle).map(2, v.publish_context).text(3, staging).text(4, target);
   request.item(5, encode(v.capability)).number(6, read_only ? 1 : 0);
   request.map(7, secrets).map(8, v.volume_context);
-  auto calling = call("/csi.v1.Node/NodePublishVolume", request.take());
-  const auto done = co_await std::move(calling);
+  const auto done = co_await call("/csi.v1.Node/NodePublishVolume", request.take());
   co_return done ? Result<void>() : done.error();
 }
 
 Task<Result<void>> CsiDriver::unpublish(std::string handle, std::string target) {
   std::string request = Message().text(1, handle).text(2, target).take();
-  auto calling = call("/csi.v1.Node/NodeUnpublishVolume", std::move(request));
-  const auto done = co_await std::move(calling);
+  const auto done = co_await call("/csi.v1.Node/NodeUnpublishVolume", std::move(request));
   co_return done ? Result<void>() : done.error();
 }
 
@@ -152,8 +145,7 @@ Task<Result<std::int64_t>> CsiDriver::expand(CsiVolume v, std::string staging, s
   request.text(1, v.handle).text(2, target);
   request.item(3, Message().number(1, static_cast<std::uint64_t>(bytes)).take());
   request.text(4, staging).item(5, encode(v.capability)).map(6, secrets);
-  auto calling = call("/csi.v1.Node/NodeExpandVolume", request.take());
-  SKIFF_CO_TRY(const std::string response, co_await std::move(calling));
+  SKIFF_CO_TRY(const std::string response, co_await call("/csi.v1.Node/NodeExpandVolume", request.take()));
   SKIFF_CO_TRY(const Fields fields, Fields::read(response));
   co_return static_cast<std::int64_t>(fields.number(1));
 }

@@ -156,8 +156,7 @@ Task<Result<void>> CsiDrivers::label_node(const std::string* name, const CsiNode
   const auto metadata = patch.edit().metadata();
   metadata.annotations().set(kNodeIds, api::to_json(node_ids));
   for (const auto& [key, value] : info->topology) metadata.labels().set(key, value);
-  auto patching = nodes.patch(node_key, api::PatchType::merge, std::move(patch));
-  const auto written = co_await std::move(patching);
+  const auto written = co_await nodes.patch(node_key, api::PatchType::merge, std::move(patch));
   co_return written ? Result<void>() : written.error();
 }
 

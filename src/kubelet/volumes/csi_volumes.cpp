@@ -98,8 +98,7 @@ Task<void> CsiVolumes::release_unmounted(std::string uid, std::string key) {
     return use.first == uid && (key.empty() || use.second == key);
   };
   if (std::ranges::none_of(in_use_, selected)) co_return;
-  auto read = [root = options_.root_dir, uid] { return read_csi_checkpoints(root, uid); };
-  const std::vector<CsiCheckpoint> checkpoints = co_await env_.blocking->run(std::move(read));
+  const std::vector<CsiCheckpoint> checkpoints = co_await env_.blocking->run([root = options_.root_dir, uid] { return read_csi_checkpoints(root, uid); });
   const std::size_t released = std::erase_if(in_use_, [&](const auto& use) {
     return selected(use) && std::ranges::count(checkpoints, use.second, &CsiCheckpoint::key) == 0;
   });
@@ -308,8 +307,7 @@ Task<Result<void>> CsiVolumes::stage(MountPtr mount, std::shared_ptr<CsiDriver> 
   };
   SKIFF_CO_TRY(const bool first, co_await env_.blocking->run(std::move(write)));
   if (checkpoint.staging.empty()) co_return Result<void>();
-  Task<Result<void>> staging = driver->stage(mount->volume, checkpoint.staging, std::move(secret));
-  const Result<void> staged = co_await std::move(staging);
+  const Result<void> staged = co_await driver->stage(mount->volume, checkpoint.staging, std::move(secret));
   if (!staged && first && is_final_csi_error(staged.error())) {
     // Nothing was staged, so there is nothing to undo.
     auto remove = [&] {
@@ -349,9 +347,7 @@ Task<Result<void>> CsiVolumes::mount(MountPtr mount, std::shared_ptr<CsiDriver> 
   }
   const bool always = pod->spec().security_context().fs_group_change_policy() !=
                       corev1::PodFSGroupChangePolicy::kOnRootMismatch;
-  auto set_owner = [target, group, always] { return apply_fs_group(target, group, always); };
-  auto setting_owner = ownership_.run(target, kVolumeCallTimeout, std::move(set_owner));
-  co_return co_await std::move(setting_owner);
+  co_return co_await ownership_.run(target, kVolumeCallTimeout, [target, group, always] { return apply_fs_group(target, group, always); });
 }
 
 namespace {
@@ -372,23 +368,19 @@ Task<Result<void>> CsiVolumes::expand_volume(MountPtr mount, ClaimPtr claim, Vol
   if (!size || !current || !(*current < *size)) co_return Result<void>();
   SKIFF_CO_TRY(const auto driver, drivers_.find(mount->checkpoint.driver));
   if (!driver->has_capability(CsiCapability::expand)) {
-    Task<Result<void>> reporting = report_expansion(claim, "", "", desired_size);
-    co_return co_await std::move(reporting);
+    co_return co_await report_expansion(claim, "", "", desired_size);
   }
   const bool repeats = mount->failed_size == desired_size;
   if (!repeats) {
     mount->expand_failures = 0;
-    Task<Result<void>> reporting = report_expansion(claim, "NodeResizeInProgress", "", Value());
-    SKIFF_CO_CHECK(co_await std::move(reporting));
+    SKIFF_CO_CHECK(co_await report_expansion(claim, "NodeResizeInProgress", "", Value()));
   }
   if (!repeats || env_.clock->now() >= mount->expand_after) {
     SKIFF_CO_TRY(Strings secret, co_await read_secret(mount->expand_secret));
-    auto expanding = driver->expand(mount->volume, mount->checkpoint.staging,
+    const Result<std::int64_t> grown = co_await driver->expand(mount->volume, mount->checkpoint.staging,
                                     mount->checkpoint.target, size->value(), std::move(secret));
-    const Result<std::int64_t> grown = co_await std::move(expanding);
     if (grown) {
-      Task<Result<void>> reporting = report_expansion(claim, "", "", desired_size);
-      co_return co_await std::move(reporting);
+      co_return co_await report_expansion(claim, "", "", desired_size);
     }
     mount->failed_size = desired_size;
     mount->expand_error = grown.error();
@@ -411,8 +403,7 @@ Task<Result<void>> CsiVolumes::expand_volume(MountPtr mount, ClaimPtr claim, Vol
   const auto condition = api::find_condition(claim->status(), "NodeResizeError");
   const bool outdated = reported_state != state || condition.message() != message;
   if (!repeats || (outdated && !reported_state.starts_with("Controller"))) {
-    Task<Result<void>> reporting = report_expansion(claim, state, std::move(message), desired_size);
-    SKIFF_CO_CHECK(co_await std::move(reporting));
+    SKIFF_CO_CHECK(co_await report_expansion(claim, state, std::move(message), desired_size));
   }
   co_return error;
 }
@@ -440,8 +431,7 @@ Task<Result<void>> CsiVolumes::report_expansion(ClaimPtr claim, std::string stat
     status.allocated_resource_statuses().set("storage", state);
   }
   const client::Resource<corev1::PersistentVolumeClaim> claims(client_);
-  auto patching = claims.patch(claim->key(), api::PatchType::merge, std::move(patch), "status");
-  const auto written = co_await std::move(patching);
+  const auto written = co_await claims.patch(claim->key(), api::PatchType::merge, std::move(patch), "status");
   co_return written ? Result<void>() : written.error();
 }
 
@@ -454,9 +444,7 @@ Task<std::optional<DiskUsage>> CsiVolumes::usage(std::string uid, std::string ta
   if (!mount) co_return std::nullopt;
   const auto driver = drivers_.find(mount->checkpoint.driver);
   if (!driver || !(*driver)->has_capability(CsiCapability::stats)) co_return DiskUsage();
-  auto reading =
-      (*driver)->volume_stats(mount->checkpoint.handle, mount->checkpoint.staging, target);
-  const Result<DiskUsage> stats = co_await std::move(reading);
+  const Result<DiskUsage> stats = co_await (*driver)->volume_stats(mount->checkpoint.handle, mount->checkpoint.staging, target);
   co_return stats ? *stats : DiskUsage();
 }
 
@@ -465,8 +453,7 @@ Task<std::optional<DiskUsage>> CsiVolumes::usage(std::string uid, std::string ta
 Task<Result<void>> CsiVolumes::defer_unstage(CsiCheckpoint checkpoint) {
   checkpoint.uid = "unstage-" + pki::sha256_hex(checkpoint.key()).substr(0, 32);
   checkpoint.target.clear();
-  auto write = [&] { return write_csi_checkpoint(options_.root_dir, checkpoint); };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(write)));
+  SKIFF_CO_CHECK(co_await env_.blocking->run([&] { return write_csi_checkpoint(options_.root_dir, checkpoint); }));
   if (!checkpoint.attachment.empty()) in_use_.emplace(checkpoint.uid, checkpoint.key());
   deferred_unstages_.insert(checkpoint.uid);
   deferred_.notify_all();
@@ -488,8 +475,7 @@ Task<void> CsiVolumes::run() {
 }
 
 Task<Result<void>> CsiVolumes::unpublish_all(std::string uid) {
-  auto read = [root = options_.root_dir, uid] { return read_csi_checkpoints(root, uid); };
-  const std::vector<CsiCheckpoint> checkpoints = co_await env_.blocking->run(std::move(read));
+  const std::vector<CsiCheckpoint> checkpoints = co_await env_.blocking->run([root = options_.root_dir, uid] { return read_csi_checkpoints(root, uid); });
   Result<void> result;
   for (const CsiCheckpoint& checkpoint : checkpoints) {
     const auto mount = std::make_shared<Mount>();
@@ -519,20 +505,18 @@ Task<Result<void>> CsiVolumes::unmount(MountPtr mount) {
   SKIFF_CO_TRY(const auto driver, drivers_.find(checkpoint.driver));
   const bool published = !checkpoint.target.empty();
   if (published) SKIFF_CO_CHECK(co_await driver->unpublish(checkpoint.handle, checkpoint.target));
-  auto scan = [root = options_.root_dir, checkpoint] {
+  bool stays_staged = co_await env_.blocking->run([root = options_.root_dir, checkpoint] {
     return csi_volume_used_by_others(root, checkpoint);
-  };
-  bool stays_staged = co_await env_.blocking->run(std::move(scan));
+  });
   if (!checkpoint.staging.empty() && !stays_staged) {
     const Result<void> unstaged = co_await driver->unstage(checkpoint.handle, checkpoint.staging);
     if (!unstaged && !published) co_return unstaged;
     if (!unstaged) SKIFF_CO_CHECK(co_await defer_unstage(checkpoint));
     stays_staged = !unstaged;
   }
-  auto remove = [root = options_.root_dir, checkpoint, stays_staged] {
+  co_return co_await env_.blocking->run([root = options_.root_dir, checkpoint, stays_staged] {
     return remove_csi_checkpoint(root, checkpoint, !stays_staged);
-  };
-  co_return co_await env_.blocking->run(std::move(remove));
+  });
 }
 
 TimePoint CsiVolumes::next_renewal(const std::string& uid) const {

@@ -125,8 +125,7 @@ Task<void> LocalVolumes::restrict_storage() {
     return errno_error(errno, "failed to set the mode of " + dir);
   };
   IsolatedCalls calls(env_);
-  auto restricting = calls.run("chmod", IsolatedCalls::kNoLimit, std::move(restrict));
-  const Result<void> done = co_await std::move(restricting);
+  const Result<void> done = co_await calls.run("chmod", IsolatedCalls::kNoLimit, std::move(restrict));
   if (!done)
     log::warn("kubelet", "local users may be able to read volumes", {{"error", done.error()}});
 }
@@ -151,8 +150,7 @@ Task<void> LocalVolumes::check_directories() {
       }
       return changed;
     };
-    auto checking = storage_.run("check all", kVolumeCallTimeout, std::move(compare));
-    const Result<std::vector<VolumePtr>> changed = co_await std::move(checking);
+    const Result<std::vector<VolumePtr>> changed = co_await storage_.run("check all", kVolumeCallTimeout, std::move(compare));
     // A hung directory must not hide the state of the others, so then each gets its own call.
     for (const VolumePtr& volume : changed ? *changed : live) queue_->add(volume->key());
   }
@@ -162,13 +160,11 @@ Task<Result<std::vector<ReleasedVolume>>> LocalVolumes::list_unreferenced(Offlin
   auto list = [dir = options_.storage_dir]() -> Result<std::vector<ReleasedVolume>> {
     return list_released_volumes(dir);
   };
-  auto listing = storage_.run("list", kVolumeCallTimeout, std::move(list));
-  SKIFF_CO_TRY(std::vector<ReleasedVolume> released, co_await std::move(listing));
+  SKIFF_CO_TRY(std::vector<ReleasedVolume> released, co_await storage_.run("list", kVolumeCallTimeout, std::move(list)));
   if (released.empty()) co_return released;
   // The cache can be behind, for example until the watch notices that a snapshot was restored.
-  auto reading = with_timeout(*env_.clock, kCacheSyncTimeout, "listing PersistentVolumes",
+  const auto current = co_await with_timeout(*env_.clock, kCacheSyncTimeout, "listing PersistentVolumes",
                               volumes_.uncached().list("", on_node(options_.node_name)));
-  const auto current = co_await std::move(reading);
   if (!current && offline == Offline::fail) co_return current.error();
   const auto referenced = referenced_names(current ? current->items : volumes_.list());
   std::erase_if(released, [&](const ReleasedVolume& v) { return referenced.contains(v.name); });
@@ -178,11 +174,9 @@ Task<Result<std::vector<ReleasedVolume>>> LocalVolumes::list_unreferenced(Offlin
 Task<bool> LocalVolumes::purge(std::string released_name) {
   // A PersistentVolume may have appeared since the caller listed the data.
   if (referenced_names(volumes_.list()).contains(released_name)) co_return false;
-  auto remove = [dir = options_.storage_dir, released_name] {
+  const Result<void> removed = co_await storage_.run("purge " + released_name, kPurgeTimeout, [dir = options_.storage_dir, released_name] {
     return purge_released_volume(dir, released_name);
-  };
-  auto removing = storage_.run("purge " + released_name, kPurgeTimeout, std::move(remove));
-  const Result<void> removed = co_await std::move(removing);
+  });
   if (!removed) {
     log::warn("kubelet", "failed to remove the retained data of a deleted volume",
               {{"volume", released_name}, {"error", removed.error()}});
@@ -202,8 +196,7 @@ Task<bool> LocalVolumes::purge_oldest() {
   }
   const TimePoint deadline = env_.clock->now() + kPurgeTimeout;
   for (const ReleasedVolume& volume : *released) {
-    Task<bool> purging = purge(volume.name);
-    if (co_await std::move(purging)) co_return true;
+    if (co_await purge(volume.name)) co_return true;
     if (env_.clock->now() >= deadline) break;
   }
   co_return false;
@@ -220,9 +213,7 @@ Task<void> LocalVolumes::expire() {
   co_await volumes_.wait_synced();
   for (;;) {
     const std::uint64_t seen = changes_;
-    auto finish = [dir = options_.storage_dir] { return finish_purges(dir); };
-    auto finishing = storage_.run("finish purges", kPurgeTimeout, std::move(finish));
-    const Result<void> finished = co_await std::move(finishing);
+    const Result<void> finished = co_await storage_.run("finish purges", kPurgeTimeout, [dir = options_.storage_dir] { return finish_purges(dir); });
     if (!finished) {
       log::warn("kubelet", "failed to remove the retained data of deleted volumes",
                 {{"error", finished.error()}});
@@ -240,8 +231,7 @@ Task<void> LocalVolumes::expire() {
     }
     for (const ReleasedVolume& volume : *released) {
       if (volume.released_at + retention >= env_.clock->wall()) break;
-      Task<bool> purging = purge(volume.name);
-      co_await std::move(purging);
+      co_await purge(volume.name);
     }
     // The minimum delay applies when the oldest volume cannot be removed.
     const WallTime next =
@@ -273,8 +263,7 @@ Task<Result<client::Outcome>> LocalVolumes::sync_directory(VolumePtr volume) {
                   path = host_volume_path(options_, *volume)]() -> Result<DirectoryState> {
     return restore_directory(storage, *volume, path);
   };
-  auto restoring = storage_.run("restore " + volume->uid(), kVolumeCallTimeout, std::move(restore));
-  SKIFF_CO_TRY(const DirectoryState state, co_await std::move(restoring));
+  SKIFF_CO_TRY(const DirectoryState state, co_await storage_.run("restore " + volume->uid(), kVolumeCallTimeout, std::move(restore)));
   client::Outcome outcome;
   if (state.restore_failed) outcome.requeue_after = kDirectoryCheckPeriod;
   if (state.missing == is_marked_missing(*volume) && !state.created) co_return outcome;
@@ -285,8 +274,7 @@ Task<Result<client::Outcome>> LocalVolumes::sync_directory(VolumePtr volume) {
   } else {
     next.edit().metadata().annotations().erase(wellknown::local_path::kDirectory);
   }
-  auto updating = volumes_.update(std::move(next), &outcome);
-  SKIFF_CO_CHECK(co_await std::move(updating));
+  SKIFF_CO_CHECK(co_await volumes_.update(std::move(next), &outcome));
   co_return outcome;
 }
 
@@ -298,18 +286,15 @@ Task<Result<client::Outcome>> LocalVolumes::release(VolumePtr volume) {
                        corev1::PersistentVolumeReclaimPolicy::kDelete;
   if (reclaim) {
     // A call that has timed out could still move the data back.
-    auto draining = storage_.drain("restore " + volume->uid(), kVolumeCallTimeout);
-    SKIFF_CO_CHECK(co_await std::move(draining));
+    SKIFF_CO_CHECK(co_await storage_.drain("restore " + volume->uid(), kVolumeCallTimeout));
     auto work = [storage = options_.storage_dir, volume, retain] {
       return release_volume(storage, *volume, retain);
     };
-    auto releasing = storage_.run("release " + volume->uid(), kVolumeCallTimeout, std::move(work));
-    SKIFF_CO_CHECK(co_await std::move(releasing));
+    SKIFF_CO_CHECK(co_await storage_.run("release " + volume->uid(), kVolumeCallTimeout, std::move(work)));
   }
   wake_expiry();
   client::Outcome outcome;
-  auto removing = volumes_.remove_finalizer(volume, kFinalizer, &outcome);
-  SKIFF_CO_CHECK(co_await std::move(removing));
+  SKIFF_CO_CHECK(co_await volumes_.remove_finalizer(volume, kFinalizer, &outcome));
   log::info("kubelet", "released local volume",
             {{"volume", volume->name()}, {"retained", retain || !reclaim}});
   co_return outcome;

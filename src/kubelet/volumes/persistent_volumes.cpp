@@ -46,10 +46,9 @@ Task<Result<void>> mark_as_used(client::Client* client, Ptr<corev1::PersistentVo
   const client::Resource<corev1::PersistentVolume> volumes(*client);
   const api::NamespacedName key = volume->key();
   while (is_unused_volume(*volume)) {
-    auto updating = volumes.edit(volume, [](auto next) {
+    const auto written = co_await volumes.edit(volume, [](auto next) {
       next.metadata().annotations().erase(wellknown::local_path::kDirectory);
     });
-    const auto written = co_await std::move(updating);
     if (written) break;
     if (written.error().code != Code::conflict) co_return written.error();
     SKIFF_CO_TRY(auto latest, co_await volumes.get(key));
@@ -148,20 +147,15 @@ Task<Result<void>> VolumeManager::admit_claim(PodPtr pod, corev1::Volume source,
   // A pod keeps its volume across restarts and reboots, even if labels or owners have changed. The
   // record names the volume, because the claim can be replaced by one that is bound to another.
   const std::string record = pod_directory(pod->uid()) + "/admitted-volumes/" + volume->uid();
-  auto find = [record]() -> Result<bool> { return ::access(record.c_str(), F_OK) == 0; };
-  auto finding = isolated(pod->uid() + " find " + record, std::move(find));
-  SKIFF_CO_TRY(const bool admitted, co_await std::move(finding));
+  SKIFF_CO_TRY(const bool admitted, co_await isolated(pod->uid() + " find " + record, [record]() -> Result<bool> { return ::access(record.c_str(), F_OK) == 0; }));
   if (!admitted) {
     if (source.has_ephemeral() && api::controller_of(*claim).uid() != pod->uid()) {
       co_return invalid("the pod does not own its ephemeral PVC " + key.to_string());
     }
-    auto matching = check_node_selector(&client_, options_.node_name,
+    const Result<void> matched = co_await check_node_selector(&client_, options_.node_name,
                                         volume->spec().node_affinity().required());
-    const Result<void> matched = co_await std::move(matching);
     if (!matched) co_return annotate(matched.error(), "NodeAffinity check failed");
-    auto save = [record] { return make_directory(record, 0700, -1); };
-    auto saving = isolated(pod->uid() + " save " + record, std::move(save));
-    SKIFF_CO_CHECK(co_await std::move(saving));
+    SKIFF_CO_CHECK(co_await isolated(pod->uid() + " save " + record, [record] { return make_directory(record, 0700, -1); }));
   }
   constexpr auto kOnePod = corev1::PersistentVolumeAccessMode::kReadWriteOncePod;
   const bool exclusive = claim->spec().access_modes().contains(kOnePod) ||
@@ -182,14 +176,11 @@ Task<Result<DiskUsage>> VolumeManager::measure(std::string uid, std::string path
     const std::optional<DiskUsage> reported = co_await csi_->usage(uid, path);
     if (reported) co_return *reported;
   }
-  auto read = [path]() -> Result<DiskUsage> { return read_disk_usage(path); };
-  auto reading = calls_.run("measure " + path, kMeasureTimeout, std::move(read));
-  co_return co_await std::move(reading);
+  co_return co_await calls_.run("measure " + path, kMeasureTimeout, [path]() -> Result<DiskUsage> { return read_disk_usage(path); });
 }
 
 Task<void> VolumeManager::measure_into(std::string uid, std::string path, DiskUsage* out) {
-  auto measuring = with_timeout(*env_.clock, kMeasureTimeout, path, measure(uid, path));
-  const Result<DiskUsage> disk = co_await std::move(measuring);
+  const Result<DiskUsage> disk = co_await with_timeout(*env_.clock, kMeasureTimeout, path, measure(uid, path));
   if (disk) *out = *disk;
 }
 
@@ -220,9 +211,7 @@ Task<Result<std::string>> VolumeManager::set_up_local(PodPtr pod, VolumePtr volu
   const auto spec = volume->spec();
   const std::string pod_path =
       volume_directory(root_, pod->uid(), VolumeType::local) + volume->name();
-  auto find = [path] { return find_disk(path.str()); };
-  auto finding = isolated("find disk " + path.str(), std::move(find));
-  SKIFF_CO_TRY(const std::string disk, co_await std::move(finding));
+  SKIFF_CO_TRY(const std::string disk, co_await isolated("find disk " + path.str(), [path] { return find_disk(path.str()); }));
   if (!disk.empty()) {
     // Pods that use one disk share this call, so it is formatted once.
     std::string type = spec.local().fs_type();
@@ -230,14 +219,11 @@ Task<Result<std::string>> VolumeManager::set_up_local(PodPtr pod, VolumePtr volu
     auto format = [disk, pod_path, type, read_only] {
       return is_mounted(pod_path) ? Result<void>() : format_if_empty(disk, type, read_only);
     };
-    auto formatting = isolated("format " + disk, std::move(format));
-    SKIFF_CO_CHECK(co_await std::move(formatting));
+    SKIFF_CO_CHECK(co_await isolated("format " + disk, std::move(format)));
   }
-  auto mount = [pod, volume, path, disk, pod_path, read_only] {
+  co_return co_await isolated(pod->uid() + " local " + volume->name(), [pod, volume, path, disk, pod_path, read_only] {
     return mount_local(*pod, volume->spec(), path.str(), disk, pod_path, read_only);
-  };
-  auto mounting = isolated(pod->uid() + " local " + volume->name(), std::move(mount));
-  co_return co_await std::move(mounting);
+  });
 }
 
 Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_claim(PodPtr pod,
@@ -280,8 +266,7 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_claim(PodPtr pod,
   } else if (spec.has_nfs()) {
     NfsShare share = nfs_share(spec.nfs(), spec.mount_options());
     if (pod_volume.persistent_volume_claim().read_only()) share.options.emplace_back("ro");
-    auto mounting = set_up_nfs(pod, name, std::move(share));
-    SKIFF_CO_TRY(ready.path, co_await std::move(mounting));
+    SKIFF_CO_TRY(ready.path, co_await set_up_nfs(pod, name, std::move(share)));
   } else if (spec.has_local() || spec.has_host_path()) {
     SKIFF_CO_TRY(ready, co_await set_up_host_volume(pod, volume, read_only));
   } else {
@@ -323,8 +308,7 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_host_volume(PodPt
     if (local && is_mounted(path.str())) return Requirement::is_mount_point;
     return creates ? Requirement::none : Requirement::exists;
   };
-  auto preparing = isolated("prepare " + volume->uid(), std::move(work));
-  SKIFF_CO_TRY(const Requirement requirement, co_await std::move(preparing));
+  SKIFF_CO_TRY(const Requirement requirement, co_await isolated("prepare " + volume->uid(), std::move(work)));
   if (unused) {
     const Result<void> marked = co_await mark_as_used(&client_, volume);
     // The volume of a running pod can appear unused in the cache of an agent that is offline.
@@ -333,8 +317,7 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_host_volume(PodPt
   }
   ReadyVolume ready{.path = path.str(), .requirement = requirement};
   if (local && !block) {  // a hostPath directory keeps its owner, as in upstream
-    auto mounting = set_up_local(pod, volume, path, read_only);
-    SKIFF_CO_TRY(ready.path, co_await std::move(mounting));
+    SKIFF_CO_TRY(ready.path, co_await set_up_local(pod, volume, path, read_only));
     ready.creates_sub_paths = !read_only;
   }
   co_return ready;

@@ -29,8 +29,7 @@ Task<Result<std::string>> read_trust_bundles(ObjectCache* objects, PodPtr pod,
                api::LabelSelector::from(source.label_selector().json()));
   const client::Ref all_bundles = client::ref_of<ClusterTrustBundle>();
   objects->use(pod->uid(), all_bundles);
-  auto listing = objects->list(all_bundles);
-  SKIFF_CO_TRY(const std::vector<ObjectPtr> bundles, co_await std::move(listing));
+  SKIFF_CO_TRY(const std::vector<ObjectPtr> bundles, co_await objects->list(all_bundles));
   std::set<std::string> anchors;
   for (const ObjectPtr& object : bundles) {
     const ClusterTrustBundle bundle(object->root());
@@ -88,8 +87,7 @@ Task<Result<void>> PodCertificates::advance(PodPtr pod, corev1::PodCertificatePr
     SKIFF_CO_TRY(credential->request, co_await create_request(pod, source));
     co_await env_.clock->sleep_for(200ms);  // most signers answer at once
   }
-  auto polling = poll(pod->ns(), credential);
-  co_return co_await std::move(polling);
+  co_return co_await poll(pod->ns(), credential);
 }
 
 // An RSA key can take seconds, so keys are made one at a time, and not on the shared threads. Only
@@ -98,20 +96,16 @@ Task<Result<pki::StubRequest>> PodCertificates::generate_key(std::string ns, std
   const KeyedMutex::Lock turn = co_await namespace_turns_.lock(ns);
   const Mutex::Lock lock = co_await generating_.lock();
   BlockingPool thread(IsolatedCalls(env_).is_inline() ? 0 : 1);
-  auto generate = [&type] { return pki::make_stub_request(type); };
-  co_return co_await thread.run(generate);
+  co_return co_await thread.run([&type] { return pki::make_stub_request(type); });
 }
 
 Task<Result<PodCertificates::Request>> PodCertificates::create_request(
     PodPtr pod, corev1::PodCertificateProjection source) {
   const corev1::PodSpec pod_spec = pod->spec();
-  auto reading_account = client_.get(
-      client::resources::kServiceAccounts.at(pod->ns(), pod_spec.service_account_name()));
-  SKIFF_CO_TRY(const ObjectPtr account, co_await std::move(reading_account));
-  auto reading_node = client_.get(client::resources::kNodes.at("", pod_spec.node_name()));
-  SKIFF_CO_TRY(const ObjectPtr node, co_await std::move(reading_node));
-  auto generating = generate_key(pod->ns(), source.key_type());
-  SKIFF_CO_TRY(pki::StubRequest stub, co_await std::move(generating));
+  SKIFF_CO_TRY(const ObjectPtr account, co_await client_.get(
+      client::resources::kServiceAccounts.at(pod->ns(), pod_spec.service_account_name())));
+  SKIFF_CO_TRY(const ObjectPtr node, co_await client_.get(client::resources::kNodes.at("", pod_spec.node_name())));
+  SKIFF_CO_TRY(pki::StubRequest stub, co_await generate_key(pod->ns(), source.key_type()));
 
   api::Document<PodCertificateRequest> request;
   const auto metadata = request.edit().metadata();
@@ -135,9 +129,8 @@ Task<Result<PodCertificates::Request>> PodCertificates::create_request(
     spec.set_max_expiration_seconds(source.max_expiration_seconds());
   if (!source.user_annotations().empty())
     spec.set_unverified_user_annotations(source.user_annotations());
-  auto creating = client_.create(client::ref_of<PodCertificateRequest>().in(pod->ns()),
-                                 std::move(request).release());
-  SKIFF_CO_TRY(const ObjectPtr created, co_await std::move(creating));
+  SKIFF_CO_TRY(const ObjectPtr created, co_await client_.create(client::ref_of<PodCertificateRequest>().in(pod->ns()),
+                                 std::move(request).release()));
   co_return Request{created->name(), std::move(stub.key_pem),
                     env_.clock->now() + kCertificateRequestLifetime, 0};
 }
@@ -145,8 +138,7 @@ Task<Result<PodCertificates::Request>> PodCertificates::create_request(
 Task<Result<void>> PodCertificates::poll(std::string ns, Credential* credential) {
   ++credential->request->polls;
   const std::string name = credential->request->name;
-  auto reading = client_.get(client::ref_of<PodCertificateRequest>().at(ns, name));
-  const Result<ObjectPtr> object = co_await std::move(reading);
+  const Result<ObjectPtr> object = co_await client_.get(client::ref_of<PodCertificateRequest>().at(ns, name));
   if (!object) {
     if (object.error().code == Code::not_found) credential->request.reset();
     co_return object.error();

@@ -217,9 +217,8 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_one(
     co_return ready;
   }
   if (type == VolumeType::nfs) {
-    auto mounting = set_up_nfs(pod, volume.name(),
-                               nfs_share(volume.nfs(), api::absent<api::ListView<std::string>>()));
-    SKIFF_CO_TRY(ready.path, co_await std::move(mounting));
+    SKIFF_CO_TRY(ready.path, co_await set_up_nfs(pod, volume.name(),
+                               nfs_share(volume.nfs(), api::absent<api::ListView<std::string>>())));
     co_return ready;
   }
   ready = from_spec(*pod, volume);
@@ -228,15 +227,11 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_one(
     auto make = [path = ready.path, pod, volume] {
       return make_empty_dir(path, *pod, volume.empty_dir());
     };
-    auto making = isolated(pod->uid() + " emptyDir " + ready.path, std::move(make));
-    SKIFF_CO_CHECK(co_await std::move(making));
+    SKIFF_CO_CHECK(co_await isolated(pod->uid() + " emptyDir " + ready.path, std::move(make)));
   } else if (type == VolumeType::host_path) {
     const auto source = volume.host_path();
     // `pod` keeps the view valid.
-    auto check = [pod, source] { return ensure_host_path(source); };
-    auto checking =
-        isolated("hostPath " + source.type().str() + " " + source.path(), std::move(check));
-    SKIFF_CO_CHECK(co_await std::move(checking));
+    SKIFF_CO_CHECK(co_await isolated("hostPath " + source.type().str() + " " + source.path(), [pod, source] { return ensure_host_path(source); }));
   } else {
     SKIFF_CO_CHECK(co_await set_up_from_api(pod, volume, sources, budget));
   }
@@ -455,8 +450,7 @@ Task<Result<void>> VolumeManager::add_token(PodPtr pod,
 Task<Result<void>> VolumeManager::add_certificate(PodPtr pod, corev1::Volume volume,
                                                   corev1::PodCertificateProjection source,
                                                   Content* content) {
-  auto getting = certificates_.get(pod, volume.name(), source);
-  SKIFF_CO_TRY(const pki::KeyPair pair, co_await std::move(getting));
+  SKIFF_CO_TRY(const pki::KeyPair pair, co_await certificates_.get(pod, volume.name(), source));
   const auto add = [&](const std::string& path, const std::string& text) {
     return path.empty() ? Result<void>()
                         : content->add(path, credential_file(*pod, text, content->default_mode));
@@ -474,9 +468,7 @@ Error VolumeManager::unsupported_source(api::View source) {
 Task<Result<std::string>> VolumeManager::set_up_nfs(PodPtr pod, std::string volume,
                                                     NfsShare share) {
   const std::string path = volume_directory(root_, pod->uid(), VolumeType::nfs) + volume;
-  auto mount = [share, path] { return mount_nfs(share, path); };
-  auto mounting = isolated(pod->uid() + " nfs " + volume, std::move(mount));
-  SKIFF_CO_CHECK(co_await std::move(mounting));
+  SKIFF_CO_CHECK(co_await isolated(pod->uid() + " nfs " + volume, [share, path] { return mount_nfs(share, path); }));
   co_return path;
 }
 
@@ -485,8 +477,7 @@ Task<Result<void>> VolumeManager::mount_image(PodPtr pod, std::string volume, st
   // The path includes the image's ID, because a container that starts later may get a newer image.
   const std::string path =
       pod_directory(pod->uid()) + "/volumes/image/" + volume + "." + image.substr(image.size() / 2);
-  auto mount = [path, layers = std::move(layers)] { return mount_layers(path, layers); };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(std::move(mount)));
+  SKIFF_CO_CHECK(co_await env_.blocking->run([path, layers = std::move(layers)] { return mount_layers(path, layers); }));
   ready_[pod->uid()][volume] = {.path = path, .read_only = true};
   co_return Result<void>();
 }
@@ -495,9 +486,7 @@ Task<Result<std::string>> VolumeManager::read_file(PodPtr pod, std::string volum
                                                    std::string path) {
   const Result<ReadyVolume> found = find_ready(pod->uid(), volume);
   if (!found) co_return Error{Code::not_found, "no container has mounted volume " + volume};
-  auto read = [root = found->path, path] { return read_pod_file(root, path, kMaxEnvFile + 1); };
-  auto reading = isolated("read " + pod->uid() + "/" + volume + "/" + path, std::move(read));
-  SKIFF_CO_TRY(std::string text, co_await std::move(reading));
+  SKIFF_CO_TRY(std::string text, co_await isolated("read " + pod->uid() + "/" + volume + "/" + path, [root = found->path, path] { return read_pod_file(root, path, kMaxEnvFile + 1); }));
   if (text.size() > kMaxEnvFile) co_return invalid(path + " is longer than 1 MiB");
   co_return text;
 }
@@ -536,15 +525,12 @@ Task<Result<void>> VolumeManager::tear_down(std::string uid) {
   if (csi_ != nullptr) SKIFF_CO_CHECK(co_await csi_->unpublish_all(uid));
   forget(uid);
   // A call in progress could still mount a volume in the directory that is being removed.
-  auto draining = calls_.drain(uid + " ", kVolumeCallTimeout);
-  SKIFF_CO_CHECK(co_await std::move(draining));
-  auto remove = [path = pod_directory(uid),
+  SKIFF_CO_CHECK(co_await calls_.drain(uid + " ", kVolumeCallTimeout));
+  co_return co_await isolated("remove " + uid, [path = pod_directory(uid),
                  memory = memory_root_ + "/pods/" + uid]() -> Result<void> {
     SKIFF_CHECK(remove_tree(memory));
     return remove_tree(path);
-  };
-  auto removing = isolated("remove " + uid, std::move(remove));
-  co_return co_await std::move(removing);
+  });
 }
 
 Task<std::vector<std::string>> VolumeManager::pods_with_directories() {

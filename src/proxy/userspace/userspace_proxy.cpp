@@ -228,9 +228,8 @@ Task<void> UserspaceProxy::State::relay_client(ListenerPtr listener, int fd) {
     const std::optional<Target> target = choose(*listener, from);
     if (!target) break;
     TcpSocket endpoint(env.executor);
-    Task<bool> connecting = connect(&endpoint, *target);
     const auto reached =
-        co_await race_for(std::move(connecting), env.clock->sleep_for(kConnectTimeout));
+        co_await race_for(connect(&endpoint, *target), env.clock->sleep_for(kConnectTimeout));
     if (!lease) break;
     if (reached && *reached) {
       TaskGroup& group = listener->rules.closes_removed
@@ -249,8 +248,7 @@ Task<void> UserspaceProxy::State::relay_client(ListenerPtr listener, int fd) {
 // Assigns the virtual IPs in the Service network namespace.
 Task<void> UserspaceProxy::State::sync_service_addresses(std::set<IpAddress> addresses,
                                                          std::set<IpAddress> other_nodes) {
-  auto inspect = [] { return own_addresses(); };
-  auto found = co_await env.blocking->run(std::move(inspect));
+  auto found = co_await env.blocking->run([] { return own_addresses(); });
   if (found) own = std::move(*found);
   std::erase_if(addresses,
                 [&](const IpAddress& a) { return own.contains(a) || other_nodes.contains(a); });
@@ -302,11 +300,10 @@ Task<void> UserspaceProxy::sync(Frontends wanted, std::set<IpAddress> other_node
     }
   }
   if (requests.empty()) co_return;
-  auto work = [kernel_state = s.kernel_state, requests = std::move(requests)]() mutable {
+  std::vector<OpenRequest> opened = co_await s.env.blocking->run([kernel_state = s.kernel_state, requests = std::move(requests)]() mutable {
     open_all(*kernel_state, requests);
     return std::move(requests);
-  };
-  std::vector<OpenRequest> opened = co_await s.env.blocking->run(std::move(work));
+  });
   for (OpenRequest& o : opened) s.install(o, std::move(wanted.open.at(o.key)));
 }
 
@@ -319,8 +316,7 @@ Task<void> UserspaceProxy::stop() {
     entry.second.cancel();
     co_await entry.second.join();
   }
-  auto work = [kernel_state = s.kernel_state] { kernel_state->netns.reset(); };
-  co_await s.env.blocking->run(std::move(work));
+  co_await s.env.blocking->run([kernel_state = s.kernel_state] { kernel_state->netns.reset(); });
 }
 
 }  // namespace skiff::proxy

@@ -10,27 +10,24 @@ class DiskEntries final : public Entries {
   DiskEntries(Env env, EntriesOptions options) : env_(env), options_(std::move(options)) {}
 
   Task<Result<Loaded>> load() override {
-    auto job = [this]() -> Result<Loaded> {
+    co_return co_await thread_.run([this]() -> Result<Loaded> {
       SKIFF_TRY(segments_, Segments::open(options_, meter()));
       return segments_->load();
-    };
-    co_return co_await thread_.run(std::move(job));
+    });
   }
 
   Task<Result<void>> write(Batch batch) override {
-    auto job = [this, batch = std::move(batch)]() -> Result<void> {
+    co_return co_await thread_.run([this, batch = std::move(batch)]() -> Result<void> {
       if (!segments_) return Error{Code::unavailable, "Raft log storage is closed"};
       return segments_->write(batch);
-    };
-    co_return co_await thread_.run(std::move(job));
+    });
   }
 
   Task<Result<void>> close() override {
-    auto job = [this]() -> Result<void> {
+    co_return co_await thread_.run([this]() -> Result<void> {
       segments_.reset();
       return {};
-    };
-    co_return co_await thread_.run(std::move(job));
+    });
   }
 
  private:

@@ -123,8 +123,7 @@ Task<void> reserve_quota(Batch* batch, QuotaReservations* reservations) {
         .first->second.add(job.plan.reservations.charges());
   }
   for (auto& entry : *reservations) {
-    Task<Result<void>> storing = entry.second.store(batch->core->authors.of(batch->context));
-    const Result<void> stored = co_await std::move(storing);
+    const Result<void> stored = co_await entry.second.store(batch->core->authors.of(batch->context));
     for (PendingWrite& job : batch->jobs) {
       if (!uses_quota(job) || job.write.target.ns != entry.first) continue;
       if (stored) {
@@ -150,8 +149,7 @@ Task<Result<void>> charge_disruption_budget(Batch* batch, PendingWrite* job) {
 
 Task<void> allocate(Core* core, PendingWrite* job) {
   std::vector<std::string> names = job->plan.reservations.taken();
-  Task<Result<void>> taking = take_allocations(core, names, std::string(keys::tail(job->key)));
-  const Result<void> allocated = co_await std::move(taking);
+  const Result<void> allocated = co_await take_allocations(core, names, std::string(keys::tail(job->key)));
   if (allocated) {
     job->unused_allocations = std::move(names);
     co_return;
@@ -182,8 +180,7 @@ Task<void> commit_in_steps(Batch* batch) {
   }
   co_await drop_allocations(core, std::move(unused));
   for (auto& entry : quota) {
-    Task<void> releasing = entry.second.release(core->authors.of(batch->context));
-    co_await std::move(releasing);
+    co_await entry.second.release(core->authors.of(batch->context));
   }
 }
 

@@ -54,8 +54,7 @@ Task<Result<void>> run_mutating_admission(Core* core, const Write* write,
     // So a container that a webhook adds gets its token and its default limits too.
     reinvoke = [&] { return run_mutating_plugins(call, plan->document, request.old); };
   }
-  Task<Result<void>> mutating = core->chain.call_mutating_hooks(&request, std::move(reinvoke));
-  co_return co_await std::move(mutating);
+  co_return co_await core->chain.call_mutating_hooks(&request, std::move(reinvoke));
 }
 
 Task<Result<void>> resume_validation(Core* core, const Write* write, const WriteContext* context,

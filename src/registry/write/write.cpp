@@ -188,8 +188,7 @@ Task<void> prepare_admission(Batch* batch) {
     std::vector<const Write*> writes = unprepared_writes(*batch, *plugin);
     if (writes.empty()) continue;
     batch->prepared.push_back(plugin.get());
-    Task<Result<void>> preparing = plugin->prepare(std::move(writes), &batch->context);
-    const Result<void> prepared = co_await std::move(preparing);
+    const Result<void> prepared = co_await plugin->prepare(std::move(writes), &batch->context);
     if (!prepared) fail_remaining(*batch, prepared.error());
   }
 }
@@ -396,8 +395,7 @@ Task<Result<Listing>> remove_matching(Core* core, Target target, ListOptions lis
     bytes += item->value.size();
     if (bytes < kBatchBytes && &item != &listing.items.back()) continue;
     bytes = 0;
-    auto deleting = write_many(core, std::exchange(writes, {}), context);
-    const auto results = co_await std::move(deleting);
+    const auto results = co_await write_many(core, std::exchange(writes, {}), context);
     for (const Result<Written>& r : results) {
       // A concurrent deletion counts as success.
       if (!failure && !r && r.error().code != Code::not_found) failure = r.error();

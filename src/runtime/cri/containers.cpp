@@ -127,17 +127,15 @@ Task<Result<std::string>> RuntimeImpl::create_container(std::string sandbox_id,
                   privileged = config.security.privileged] {
     return resolve_host_paths(mounts, devices, privileged);
   };
-  auto resolving = isolated_.run("resolve " + sandbox_id + "/" + config.name, host_path_timeout,
+  Result<HostPaths> paths = co_await isolated_.run("resolve " + sandbox_id + "/" + config.name, host_path_timeout,
                                  std::move(resolve));
-  Result<HostPaths> paths = co_await std::move(resolving);
   if (!paths && paths.error().code == Code::timeout) {
     co_return annotate(paths.error(), "failed to open the container's volumes");
   }
   if (!paths) co_return paths.error();
-  auto creating = uninterrupted(
+  co_return co_await uninterrupted(
       "create container",
       do_create_container(std::move(sandbox_id), std::move(config), std::move(*paths)));
-  co_return co_await std::move(creating);
 }
 
 Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_id,
@@ -173,9 +171,7 @@ Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_i
   auto work = [context = std::move(context), paths = std::move(paths)] {
     return prepare_container(context, paths);
   };
-  auto preparing =
-      isolated_.run("prepare " + c->status.id, IsolatedCalls::kNoLimit, std::move(work));
-  SKIFF_CO_TRY(PreparedContainer prepared, co_await std::move(preparing));
+  SKIFF_CO_TRY(PreparedContainer prepared, co_await isolated_.run("prepare " + c->status.id, IsolatedCalls::kNoLimit, std::move(work)));
   c->plan = std::move(prepared.plan);
   c->state_bytes = prepared.state_bytes;
   c->status.user = prepared.user;
@@ -206,8 +202,7 @@ Task<Result<void>> RuntimeImpl::do_start_container(std::string id) {
   if (!shim) co_return Error{Code::unavailable, "the pod's sandbox is not ready"};
   ContainerContext context = container_context(*sandbox, *c);
   if (!c->plan) {
-    auto work = [context] { return load_plan(context); };
-    SKIFF_CO_TRY(c->plan, co_await env_.blocking->run(work));
+    SKIFF_CO_TRY(c->plan, co_await env_.blocking->run([context] { return load_plan(context); }));
   }
   auto request = shim->next_request();
   std::string frame = start_frame(request, context, *c->plan);
@@ -280,11 +275,9 @@ void RuntimeImpl::finish_exit(const SandboxPtr& sandbox, const ContainerPtr& con
 }
 
 Task<void> RuntimeImpl::kill_remaining(SandboxPtr sandbox, std::string container_id) {
-  auto work = [group = container_cgroup(sandbox->status.config, container_id), cgroups = cgroups_] {
+  auto killed = co_await clean_up("kill " + container_id, [group = container_cgroup(sandbox->status.config, container_id), cgroups = cgroups_] {
     return cgroups->kill(group);
-  };
-  auto killing = clean_up("kill " + container_id, std::move(work));
-  auto killed = co_await std::move(killing);
+  });
   if (!killed) {
     log::warn("runtime", "failed to kill remaining container processes",
               {{"container", container_id}, {"error", killed.error()}});
@@ -326,9 +319,8 @@ Task<Result<void>> RuntimeImpl::stop_container(std::string id, Duration grace) {
       requested.error().code != Code::unavailable) {
     co_return requested.error();
   }
-  auto wait = wait_exited(c);
   co_return co_await with_timeout(*env_.clock, grace + kill_timeout,
-                                  "stopping container \"" + id + "\"", std::move(wait));
+                                  "stopping container \"" + id + "\"", wait_exited(c));
 }
 
 Task<Result<void>> RuntimeImpl::remove_container(std::string id) {
@@ -353,8 +345,7 @@ Task<Result<void>> RuntimeImpl::do_remove_container(std::string id) {
                id, cgroups = cgroups_] {
     return remove_container_files(layout, config, sandbox_id, id, *cgroups);
   };
-  auto removing = clean_up("remove " + id, std::move(work));
-  SKIFF_CO_CHECK(co_await std::move(removing));
+  SKIFF_CO_CHECK(co_await clean_up("remove " + id, std::move(work)));
   containers_.erase(id);
   c->status.state = ContainerState::exited;
   c->changed.notify_all();

@@ -194,9 +194,7 @@ Task<Result<ExecResult>> RuntimeImpl::exec_sync(std::string id, std::vector<std:
   stdio.push_back(std::move(out.write));
   stdio.push_back(std::move(err.write));
   std::string program = command.front();
-  auto start =
-      start_exec(*found, std::move(command), protocol::flag_kill_descendants, std::move(stdio));
-  auto started = co_await std::move(start);
+  auto started = co_await start_exec(*found, std::move(command), protocol::flag_kill_descendants, std::move(stdio));
   if (!started) co_return annotate(started.error(), "failed to exec in container");
   const ScopeExit kill_if_running(
       [&] { kill_exec(*started->shim, started->exec_id, *started->exit_status); });
@@ -252,8 +250,7 @@ Task<Result<std::unique_ptr<Stream>>> RuntimeImpl::exec(std::string id, ExecRequ
     stdio.push_back(std::move(err.write));
   }
   const std::uint64_t flags = request.tty ? std::uint64_t{protocol::flag_tty} : 0;
-  auto start = start_exec(*found, std::move(request.command), flags, std::move(stdio));
-  auto started = co_await std::move(start);
+  auto started = co_await start_exec(*found, std::move(request.command), flags, std::move(stdio));
   if (!started) co_return annotate(started.error(), "failed to exec in container");
   auto stream = std::make_unique<ExecStream>(started->shim, started->exec_id, started->exit_status);
   if (request.tty) {

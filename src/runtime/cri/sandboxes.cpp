@@ -203,8 +203,7 @@ Task<Result<std::string>> RuntimeImpl::do_run_sandbox(SandboxConfig config) {
   context.created_at = env_.clock->wall();
   context.shim_command = options_.shim_command;
   context.cgroups = cgroups_.get();
-  auto work = [context] { return start_sandbox(context); };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(work));
+  SKIFF_CO_CHECK(co_await env_.blocking->run([context] { return start_sandbox(context); }));
 
   auto sandbox = std::make_shared<SandboxRecord>(env_.executor);
   sandbox->status.id = context.id;
@@ -241,9 +240,8 @@ Task<Result<void>> RuntimeImpl::connect(SandboxPtr sandbox, std::string director
   tasks_.spawn("shim reader", ShimClient::run(shim, std::move(on_exit), std::move(on_lost)));
   auto request = shim->next_request();
   std::string frame = Frame(Type::hello, request).put(Tag::version, protocol::version).finish();
-  auto hello = shim->call(request, std::move(frame));
   auto response = co_await with_timeout(*env_.clock, kShimTimeout, "handshake with the pod's shim",
-                                        std::move(hello));
+                                        shim->call(request, std::move(frame)));
   if (!response) {
     shim->close();
     co_return response.error();
@@ -279,17 +277,15 @@ Task<Result<void>> RuntimeImpl::stop_shim(SandboxPtr sandbox) {
   // A shim outlives a broken connection. One that cannot be reached again is taken to have exited.
   const bool disconnected = sandbox->shim && !sandbox->shim->connected();
   if (disconnected && sandbox->status.state == SandboxState::ready && !events_.closed()) {
-    auto connecting = connect(sandbox, layout_.sandbox(sandbox->status.id));
-    const Result<void> connected = co_await std::move(connecting);
+    const Result<void> connected = co_await connect(sandbox, layout_.sandbox(sandbox->status.id));
     if (!connected) co_return Result<void>();
   }
   auto shim = sandbox->shim;
   if (!shim || !shim->connected()) co_return Result<void>();
   auto request = shim->next_request();
   std::string frame = Frame(Type::shutdown, request).finish();
-  auto call = shim->call(request, std::move(frame));
   auto response =
-      co_await with_timeout(*env_.clock, kShimTimeout, "stopping the pod's shim", std::move(call));
+      co_await with_timeout(*env_.clock, kShimTimeout, "stopping the pod's shim", shim->call(request, std::move(frame)));
   if (!response && response.error().code == Code::timeout && sandbox->status.shim_pid > 0) {
     log::warn("runtime", "shim did not exit in time; killing it",
               {{"sandbox", sandbox->status.id}});
@@ -311,8 +307,7 @@ Task<Result<void>> RuntimeImpl::do_stop_sandbox(SandboxPtr sandbox) {
     SKIFF_CHECK(release_sandbox(layout, config, id, containers, *cgroups));
     return write_text(layout.sandbox(id) + "/stopped", "");
   };
-  auto releasing = clean_up("release " + id, std::move(work));
-  SKIFF_CO_CHECK(co_await std::move(releasing));
+  SKIFF_CO_CHECK(co_await clean_up("release " + id, std::move(work)));
   sandbox->released = true;
   sandbox->shim.reset();
   sandbox->status.shim_pid = 0;
@@ -331,8 +326,7 @@ Task<Result<void>> RuntimeImpl::do_stop_sandbox(SandboxPtr sandbox) {
 }
 
 Task<Result<void>> RuntimeImpl::limit_all_pods(Resources limits) {
-  auto work = [cgroups = cgroups_.get(), limits] { return limit_kubepods(*cgroups, limits); };
-  co_return co_await env_.blocking->run(std::move(work));
+  co_return co_await env_.blocking->run([cgroups = cgroups_.get(), limits] { return limit_kubepods(*cgroups, limits); });
 }
 
 Task<void> RuntimeImpl::update_qos_shares() {
@@ -345,8 +339,7 @@ Task<void> RuntimeImpl::update_qos_shares() {
     }
   }
   if (burstable == burstable_shares_) co_return;
-  auto work = [burstable, cgroups = cgroups_.get()] { return set_qos_shares(*cgroups, burstable); };
-  const Result<void> set = co_await env_.blocking->run(work);
+  const Result<void> set = co_await env_.blocking->run([burstable, cgroups = cgroups_.get()] { return set_qos_shares(*cgroups, burstable); });
   if (set) {
     burstable_shares_ = burstable;
   } else {
@@ -373,8 +366,7 @@ Task<Result<void>> RuntimeImpl::do_remove_sandbox(std::string id) {
     ::unlink((layout.sandbox(id) + "/ready").c_str());
     return remove_all(layout.sandbox(id));
   };
-  auto removing = clean_up("remove " + id, std::move(work));
-  SKIFF_CO_CHECK(co_await std::move(removing));
+  SKIFF_CO_CHECK(co_await clean_up("remove " + id, std::move(work)));
   if (sandboxes_.erase(id) > 0) emit_event(RuntimeEvent::Type::sandbox_removed, **sandbox);
   co_return Result<void>();
 }

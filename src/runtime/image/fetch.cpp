@@ -60,9 +60,8 @@ Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
     std::string data;
     std::optional<Error> read_error;
     while (data.size() < kWriteChunkBytes && !ended) {
-      auto reading = stream->read();
       auto piece = co_await with_timeout(*fetch->state->env.clock, kStallTimeout,
-                                         std::string("waiting"), std::move(reading));
+                                         std::string("waiting"), stream->read());
       if (!piece) {
         read_error = piece.error();
         break;
@@ -76,10 +75,9 @@ Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
                       fmt::format("received more than the expected {} bytes", layer.size)};
     }
     const bool overwrite = std::exchange(truncate, false);
-    auto write = [path, data = std::move(data), overwrite] {
+    auto written = co_await fetch->state->env.blocking->run([path, data = std::move(data), overwrite] {
       return write_chunk(path, data, overwrite);
-    };
-    auto written = co_await fetch->state->env.blocking->run(std::move(write));
+    });
     if (!written) co_return written.error();
     fetch->record_progress(layer.digest, downloaded_bytes);
     // Keep the partial download, so that the next attempt can resume it.
@@ -106,14 +104,12 @@ Task<Result<void>> download_layer(std::shared_ptr<Fetch> fetch, Descriptor layer
   auto& state = *fetch->state;
   Backoff backoff(500ms, 2s);
   for (int attempt = 1;; ++attempt) {
-    auto read_size = [path] { return size_of(path); };
-    const std::uint64_t downloaded_bytes = co_await state.env.blocking->run(std::move(read_size));
+    const std::uint64_t downloaded_bytes = co_await state.env.blocking->run([path] { return size_of(path); });
     if (layer.size != 0 && downloaded_bytes == layer.size) co_return Result<void>{};
     const std::uint64_t offset =
         layer.size != 0 && downloaded_bytes < layer.size ? downloaded_bytes : 0;
     Result<void> done;
-    auto requesting = request_layer(fetch, layer.digest, url, offset);
-    auto stream = co_await std::move(requesting);
+    auto stream = co_await request_layer(fetch, layer.digest, url, offset);
     if (stream) {
       done = co_await receive(fetch, std::move(*stream), layer, path, offset);
     } else {
@@ -129,12 +125,10 @@ Task<Result<void>> download_layer(std::shared_ptr<Fetch> fetch, Descriptor layer
 Task<Result<void>> download_from_peers(std::shared_ptr<Fetch> fetch, Descriptor layer,
                                        LayerDigests digests, std::string path) {
   auto& state = *fetch->state;
-  auto read_size = [path] { return size_of(path); };
-  const std::uint64_t downloaded_bytes = co_await state.env.blocking->run(std::move(read_size));
+  const std::uint64_t downloaded_bytes = co_await state.env.blocking->run([path] { return size_of(path); });
   if (layer.size == 0 || downloaded_bytes >= layer.size)
     co_return Error{Code::not_found, "no layer data to request from peers"};
-  auto pending_call = state.peers(fetch->origin.repository, std::move(digests), downloaded_bytes);
-  auto stream = co_await std::move(pending_call);
+  auto stream = co_await state.peers(fetch->origin.repository, std::move(digests), downloaded_bytes);
   if (!stream) co_return stream.error();
   auto done = co_await receive(fetch, std::move(*stream), layer, path, downloaded_bytes);
   co_return done;
@@ -163,8 +157,7 @@ Task<Result<NewLayer>> unpack_download(std::shared_ptr<Fetch> fetch, LayerDigest
 Task<Result<NewLayer>> fetch_from_urls(std::shared_ptr<Fetch> fetch, Descriptor layer,
                                        LayerDigests digests, std::string path, Error error) {
   for (const std::string& url : layer.urls) {
-    auto downloading = download_layer(fetch, layer, url, path);
-    Result<void> done = co_await std::move(downloading);
+    Result<void> done = co_await download_layer(fetch, layer, url, path);
     if (done) {
       auto unpacked_layer = co_await unpack_download(fetch, digests, path);
       if (unpacked_layer || unpacked_layer.error().code != Code::invalid) co_return unpacked_layer;
@@ -190,16 +183,13 @@ Task<Result<NewLayer>> fetch_layer(std::shared_ptr<Fetch> fetch, Descriptor laye
                 {{"digest", layer.digest}, {"error", unpacked_layer.error()}});
     } else if (got.error().code != Code::not_found) {
       // The partial data may be corrupt, so the registry download must not resume from it.
-      auto remove = [path] { return ::unlink(path.c_str()); };
-      co_await state.env.blocking->run(std::move(remove));
+      co_await state.env.blocking->run([path] { return ::unlink(path.c_str()); });
     }
     fetch->record_progress(layer.digest, 0);
   }
-  auto downloading = download_layer(fetch, layer, "", path);
-  const Result<void> downloaded = co_await std::move(downloading);
+  const Result<void> downloaded = co_await download_layer(fetch, layer, "", path);
   if (!downloaded) {
-    auto fetching_from_urls = fetch_from_urls(fetch, layer, digests, path, downloaded.error());
-    co_return co_await std::move(fetching_from_urls);
+    co_return co_await fetch_from_urls(fetch, layer, digests, path, downloaded.error());
   }
   auto unpacked_layer = co_await unpack_download(fetch, digests, path);
   co_return unpacked_layer;
@@ -223,8 +213,7 @@ Task<void> fetch_layers(std::shared_ptr<Fetch> fetch) {
       fetch->record_progress(layer.digest, layer.size);
       continue;
     }
-    auto fetching = contain(state.env, "runtime", layer.digest, fetch_layer(fetch, layer, diff_id));
-    auto got = co_await std::move(fetching);
+    auto got = co_await contain(state.env, "runtime", layer.digest, fetch_layer(fetch, layer, diff_id));
     if (got) {
       state.record_unpacked(*got);
       state.origins[diff_id] = fetch->origin;

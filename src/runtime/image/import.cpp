@@ -125,18 +125,15 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
     pending_images.push_back(
         {image.config, image.manifest, image.parsed, *tags, {}, digest_names(image, *tags)});
   }
-  auto leasing = lease_layers(all_layers);
-  const auto lease = co_await std::move(leasing);
-  Task<void> verifying = verify_layers(all_layers, LayerCheck::content);
-  co_await std::move(verifying);
+  const auto lease = co_await lease_layers(all_layers);
+  co_await verify_layers(all_layers, LayerCheck::content);
   std::map<std::string, std::string> wanted;  // entry name to diff id
   for (std::size_t i = 0; i < all_layers.size(); ++i) {
     if (!missing_layers({all_layers[i]}).empty()) wanted.emplace(entry_names[i], all_layers[i]);
   }
-  auto unpack = [archive = *open, target = disk, wanted, limits = options.limits] {
+  auto layers = co_await reader.run([archive = *open, target = disk, wanted, limits = options.limits] {
     return unpack_missing(*archive->archive, target, wanted, limits);
-  };
-  auto layers = co_await reader.run(std::move(unpack));
+  });
   if (!layers) co_return layers.error();
   for (const auto& l : *layers) record_unpacked(l);
   std::vector<Image> images;
@@ -166,11 +163,9 @@ Task<Result<std::vector<Image>>> ImageStore::import_archive(std::string path, st
   // Imports cannot share a descriptor, so a retry waits for the earlier call instead of joining it.
   constexpr Duration kOpenTimeout = 1min;
   const std::string prefix = path + " #";
-  auto draining = state->imports.drain(prefix, kOpenTimeout);
-  SKIFF_CO_CHECK(co_await std::move(draining));
-  auto opening = state->imports.run(prefix + std::to_string(++state->import_count), kOpenTimeout,
-                                    std::move(open));
-  SKIFF_CO_TRY(const std::shared_ptr<UniqueFd> file, co_await std::move(opening));
+  SKIFF_CO_CHECK(co_await state->imports.drain(prefix, kOpenTimeout));
+  SKIFF_CO_TRY(const std::shared_ptr<UniqueFd> file, co_await state->imports.run(prefix + std::to_string(++state->import_count), kOpenTimeout,
+                                    std::move(open)));
   auto images = co_await state->import_fd(file->get(), std::move(name));
   if (!images) co_return annotate(images.error(), path);
   co_return std::move(images);

@@ -74,10 +74,8 @@ Task<Result<Image>> ImageStore::State::fetch(std::shared_ptr<Pull> pull,
                     fmt::format("corrupt image: its manifest has {} layers, its configuration {}",
                                 parsed->layers.size(), config_document->diff_ids.size())};
   }
-  auto leasing = lease_layers(config_document->diff_ids);
-  const auto lease = co_await std::move(leasing);
-  Task<void> verifying = verify_layers(config_document->diff_ids, pull->check);
-  co_await std::move(verifying);
+  const auto lease = co_await lease_layers(config_document->diff_ids);
+  co_await verify_layers(config_document->diff_ids, pull->check);
   const auto work = std::make_shared<Fetch>(env.executor);
   work->state = self;
   work->pull = pull;
@@ -182,8 +180,7 @@ Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, Ima
     if (!created) co_return created.error();
     http = std::move(*created);
   }
-  auto reading_logins = host_logins(source_ref);
-  const Result<Keyring> logins = co_await std::move(reading_logins);
+  const Result<Keyring> logins = co_await host_logins(source_ref);
   if (!logins) log::warn("runtime", "failed to get the host's logins", {{"error", logins.error()}});
   const auto fetch_with = [&](std::vector<RegistryAuth> auths) {
     const auto bytes = static_cast<std::size_t>(options.limits.document_bytes);
@@ -193,12 +190,10 @@ Task<Result<Image>> ImageStore::State::pull_from(std::shared_ptr<Pull> pull, Ima
   std::vector<RegistryAuth> auths = keyring.find(source_ref);
   const bool has_logins = logins && !logins->empty();
   if (has_logins) std::ranges::move(logins->find(source_ref), std::back_inserter(auths));
-  auto fetching = fetch_with(auths);
-  auto image = co_await std::move(fetching);
+  auto image = co_await fetch_with(auths);
   // An expired login must not keep the node from pulling a public image.
   if (!image && image.error().code == Code::unauthorized && has_logins) {
-    auto retrying = fetch_with(keyring.find(source_ref));
-    auto without_logins = co_await std::move(retrying);
+    auto without_logins = co_await fetch_with(keyring.find(source_ref));
     if (without_logins) image = std::move(without_logins);
   }
   co_return std::move(image);

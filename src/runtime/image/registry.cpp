@@ -416,8 +416,7 @@ Task<Result<std::unique_ptr<http::ResponseStream>>> Repository::blob_at(http::Cl
   Repository anonymous(*http, ImageReference(), {}, RegistrySettings(), 0);
   http::Headers headers;
   if (offset != 0) headers.add("Range", fmt::format("bytes={}-", offset));
-  auto following = anonymous.follow(std::move(url), std::move(headers));
-  auto response = co_await std::move(following);
+  auto response = co_await anonymous.follow(std::move(url), std::move(headers));
   if (!response) co_return response.error();
   const int status = response->stream->status();
   if (status == 200 || status == 206 || status == 416) co_return std::move(response->stream);

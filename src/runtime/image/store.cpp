@@ -53,10 +53,9 @@ BlockingPool& ImageStore::State::layer_threads() {
 
 Task<void> ImageStore::State::remove_trees(std::vector<std::string> paths) {
   const auto self = shared_from_this();
-  auto remove = [&paths] {
+  if (!paths.empty()) co_await layer_threads().run([&paths] {
     for (const auto& path : paths) remove_tree(path);
-  };
-  if (!paths.empty()) co_await layer_threads().run(remove);
+  });
 }
 
 std::vector<std::string> ImageStore::State::missing_layers(
@@ -73,12 +72,11 @@ Task<void> ImageStore::State::verify_layers(std::vector<std::string> diff_ids, L
   const auto self = shared_from_this();
   std::set<std::string> ids(diff_ids.begin(), diff_ids.end());
   for (const auto& id : missing_layers(diff_ids)) ids.erase(id);
-  auto verify = [target = disk, ids, check] {
+  std::set<std::string> found = co_await layer_threads().run([target = disk, ids, check] {
     std::set<std::string> failed = ids;
     std::erase_if(failed, [&](const std::string& id) { return target.is_intact(id, check); });
     return failed;
-  };
-  std::set<std::string> found = co_await layer_threads().run(std::move(verify));
+  });
   damaged.merge(found);
 }
 
@@ -112,8 +110,7 @@ Task<Result<void>> ImageStore::State::update_index(Edit edit) {
   ImageIndex edited = index;
   auto allowed = edit(edited);
   if (!allowed) co_return allowed.error();
-  auto write = [target = disk, json = edited.encode()] { return target.write_index(json); };
-  auto written = co_await env.blocking->run(std::move(write));
+  auto written = co_await env.blocking->run([target = disk, json = edited.encode()] { return target.write_index(json); });
   if (!written) co_return written.error();
   index = std::move(edited);
   co_return Result<void>{};
@@ -131,8 +128,7 @@ Task<Result<Image>> ImageStore::State::add_image(PendingImage pending) {
   record.config = pending.parsed.config;
   if (!pending.manifest.empty()) record.manifest = sha256_hex(pending.manifest);
   const std::vector<std::string> generated = generated_layer_ids(pending.parsed.diff_ids);
-  auto leasing = lease_layers(generated);
-  const auto lease = co_await std::move(leasing);
+  const auto lease = co_await lease_layers(generated);
   auto generate = [target = disk, ids = pending.parsed.diff_ids] {
     return target.generate_layers(ids);
   };
@@ -193,10 +189,9 @@ Task<void> ImageStore::State::remove_unused_layers() {
     it = kept ? std::next(it) : unpacked.erase(it);
   }
   std::vector<std::string> trash;
-  auto discard = [target = disk, &dropped, &trash] {
+  co_await env.blocking->run([target = disk, &dropped, &trash] {
     for (const auto& id : dropped) trash.push_back(target.discard_layer(id));
-  };
-  co_await env.blocking->run(std::move(discard));
+  });
   lock.reset();
   co_await remove_trees(std::move(trash));
 }
@@ -300,8 +295,7 @@ Task<Result<void>> ImageStore::open() {
   };
   auto found = co_await state->env.blocking->run(std::move(read));
   if (!found) co_return found.error();
-  auto read_settings = [root = state->options.root] { return LocalNodeSettings::read(root); };
-  SKIFF_CO_TRY(state->local_node, co_await state->env.blocking->run(std::move(read_settings)));
+  SKIFF_CO_TRY(state->local_node, co_await state->env.blocking->run([root = state->options.root] { return LocalNodeSettings::read(root); }));
   state->index = std::move(found->index);
   state->opened = true;
   if (!found->orphans.empty()) {
@@ -453,20 +447,18 @@ Task<Result<int>> ImageStore::open_compressed(LayerDigests layer, std::string im
   if (!state->may_read_layer(layer.diff_id, reader)) {
     co_return Error{Code::not_found, "this node does not have the layer of that image"};
   }
-  auto open = [target = state->disk, layer = std::move(layer)] {
+  auto opened = co_await state->env.blocking->run([target = state->disk, layer = std::move(layer)] {
     return target.open_compressed(layer);
-  };
-  auto opened = co_await state->env.blocking->run(std::move(open));
+  });
   co_return opened;
 }
 
 Task<void> ImageStore::remove_compressed() {
   const auto state = state_;
-  auto drop = [target = state->disk] {
+  co_await state->env.blocking->run([target = state->disk] {
     target.remove_compressed();
     return true;
-  };
-  co_await state->env.blocking->run(std::move(drop));
+  });
 }
 
 void ImageStore::set_in_use(std::function<bool(const std::string& image_id)> in_use) {

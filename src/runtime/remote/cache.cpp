@@ -93,8 +93,7 @@ Task<void> RemoteRuntime::close() {
   co_await tasks_.join();
   if (!removed_slice_ || !sandboxes_.empty()) co_return;
   // The node's last pod is gone, as after an uninstall.
-  auto remove = [this] { return slices_->remove(""); };
-  const Result<void> removed = co_await cgroup_thread_.run(std::move(remove));
+  const Result<void> removed = co_await cgroup_thread_.run([this] { return slices_->remove(""); });
   if (!removed) log::warn("runtime", "failed to remove the slices", {{"error", removed.error()}});
 }
 
@@ -138,8 +137,7 @@ std::string RemoteRuntime::owner_filter(std::uint32_t field) const {
 
 // The lists only tell what to refresh, because an operation may overtake them.
 Task<Result<void>> RemoteRuntime::relist() {
-  auto listing = client_.call("RuntimeService/ListPodSandbox", owner_filter(3), kQueryTimeout);
-  SKIFF_CO_TRY(const Reply sandboxes, co_await std::move(listing));
+  SKIFF_CO_TRY(const Reply sandboxes, co_await client_.call("RuntimeService/ListPodSandbox", owner_filter(3), kQueryTimeout));
   std::set<std::string> stale;
   for (const auto& [id, sandbox] : sandboxes_) {
     if (sandbox.state == SandboxState::ready) stale.insert(id);
@@ -153,9 +151,7 @@ Task<Result<void>> RemoteRuntime::relist() {
   }
   for (const std::string& id : stale) SKIFF_CO_CHECK(co_await refresh_sandbox(id));
 
-  auto listing_containers =
-      client_.call("RuntimeService/ListContainers", owner_filter(4), kQueryTimeout);
-  SKIFF_CO_TRY(const Reply containers, co_await std::move(listing_containers));
+  SKIFF_CO_TRY(const Reply containers, co_await client_.call("RuntimeService/ListContainers", owner_filter(4), kQueryTimeout));
   stale.clear();
   for (const auto& [id, container] : containers_) {
     if (container.state != ContainerState::exited) stale.insert(id);
@@ -197,8 +193,7 @@ Task<Result<void>> RemoteRuntime::refresh_sandbox(std::string id) {
 
 // Only component pods need it, so a runtime that does not name it still runs all others.
 Task<std::string> RemoteRuntime::netns_path(std::string sandbox_id) {
-  auto calling = client_.details(sandbox_id, "info");
-  const Result<api::Value> details = co_await std::move(calling);
+  const Result<api::Value> details = co_await client_.details(sandbox_id, "info");
   if (!details) co_return "";
   for (const api::Value& entry : (*details)["runtimeSpec"]["linux"]["namespaces"].items()) {
     if (entry["type"].as_string() == "network") co_return entry["path"].as_string();
@@ -208,9 +203,8 @@ Task<std::string> RemoteRuntime::netns_path(std::string sandbox_id) {
 
 // For network statistics. Zero if the runtime's verbose status lacks it.
 Task<int> RemoteRuntime::container_pid(std::string id) {
-  auto calling = client_.call("RuntimeService/ContainerStatus",
+  const Result<Reply> reply = co_await client_.call("RuntimeService/ContainerStatus",
                               grpc::Message().text(1, id).number(2, 1).take(), kQueryTimeout);
-  const Result<Reply> reply = co_await std::move(calling);
   if (!reply) co_return 0;
   const Result<api::Value> details = api::parse_json(reply->entry(2, "info"));
   co_return details ? static_cast<int>((*details)["pid"].as_int()) : 0;
@@ -250,8 +244,7 @@ Task<void> RemoteRuntime::rotate_logs() {
     const std::vector<ContainerStatus> all = list_containers();
     for (const ContainerStatus& c : all) {
       if (c.state != ContainerState::running || c.log_path.empty()) continue;
-      auto rotate = [&c, now = env_.clock->wall()] { return rotate_log(c, now); };
-      const Result<bool> renamed = co_await env_.blocking->run(std::move(rotate));
+      const Result<bool> renamed = co_await env_.blocking->run([&c, now = env_.clock->wall()] { return rotate_log(c, now); });
       Result<void> done = renamed ? Result<void>() : renamed.error();
       if (renamed && *renamed) done = co_await reopen_log(c.id);
       if (!done && done.error().reason != kRuntimeUnreachable)
@@ -265,8 +258,7 @@ std::string RemoteRuntime::resources_file(const std::string& id) const {
 }
 
 Task<void> RemoteRuntime::load_resources(std::string id, Resources* resources) {
-  auto read = [path = resources_file(id)] { return files::read(path); };
-  const Result<std::string> text = co_await env_.blocking->run(std::move(read));
+  const Result<std::string> text = co_await env_.blocking->run([path = resources_file(id)] { return files::read(path); });
   if (!text) co_return;
   if (const auto saved = api::parse_json(*text)) *resources = container_config(*saved).resources;
 }
@@ -274,11 +266,10 @@ Task<void> RemoteRuntime::load_resources(std::string id, Resources* resources) {
 Task<Result<void>> RemoteRuntime::save_resources(std::string id, Resources resources) {
   api::Value saved;
   saved.set("resources", to_value(resources));
-  auto write = [path = resources_file(id), text = api::to_json(saved)]() -> Result<void> {
+  co_return co_await env_.blocking->run([path = resources_file(id), text = api::to_json(saved)]() -> Result<void> {
     SKIFF_CHECK(make_directories(path.substr(0, path.rfind('/')), 0711));
     return write_text(path, text);
-  };
-  co_return co_await env_.blocking->run(std::move(write));
+  });
 }
 
 void RemoteRuntime::emit(RuntimeEvent::Type type, const std::string& sandbox_id,
@@ -344,8 +335,7 @@ Task<Result<std::string>> check_remote_runtime(Env env, std::string socket) {
   if (!info.ready) co_return unavailable(info.message);
   if (!info.network_message.empty()) co_return unavailable(info.network_message);
   const std::string no_sandbox;
-  auto calling = client.details(no_sandbox, "cniconfig");
-  SKIFF_CO_TRY(const api::Value cni, co_await std::move(calling));
+  SKIFF_CO_TRY(const api::Value cni, co_await client.details(no_sandbox, "cniconfig"));
   SKIFF_CO_CHECK(remote::check_cni_plugins(cni));
   co_return info.name + " " + info.version;
 }

@@ -47,9 +47,8 @@ std::optional<WallTime> Reply::time(std::uint32_t field) const {
 
 Task<Result<Reply>> Client::call(const char* method, std::string request, Duration timeout) const {
   constexpr std::size_t kMaxResponse = 16U << 20U;  // as upstream
-  auto calling = grpc::call(env_, socket_, std::string("/runtime.v1.") + method, std::move(request),
+  Result<std::string> response = co_await grpc::call(env_, socket_, std::string("/runtime.v1.") + method, std::move(request),
                             timeout, kMaxResponse);
-  Result<std::string> response = co_await std::move(calling);
   if (response) co_return Reply::parse(std::move(*response));
   Error error = response.error();
   // A connection that breaks has no gRPC status.
@@ -66,8 +65,7 @@ Task<Result<api::Value>> Client::details(std::string id, const char* key) const 
   grpc::Message request;
   request.text(1, id).number(id.empty() ? 1 : 2, 1);
   const char* method = id.empty() ? "RuntimeService/Status" : "RuntimeService/PodSandboxStatus";
-  auto calling = call(method, request.take());
-  SKIFF_CO_TRY(const Reply reply, co_await std::move(calling));
+  SKIFF_CO_TRY(const Reply reply, co_await call(method, request.take()));
   Result<api::Value> document = api::parse_json(reply.entry(2, key));
   co_return document ? std::move(*document) : api::Value();
 }

@@ -41,8 +41,7 @@ class RemoteImages final : public ImageService {
                        ref.find_first_not_of("0123456789abcdef") == std::string::npos;
     const std::string full =
         name && !is_id ? normalize_reference(*name, default_registry_).to_string() : ref;
-    auto calling = client_.call("ImageService/ImageStatus", image_request(full));
-    SKIFF_CO_TRY(const Reply reply, co_await std::move(calling));
+    SKIFF_CO_TRY(const Reply reply, co_await client_.call("ImageService/ImageStatus", image_request(full)));
     if (!reply.has(1)) co_return Error{Code::not_found, "image \"" + ref + "\" not found"};
     co_return decode(reply.message(1));
   }
@@ -85,8 +84,7 @@ class RemoteImages final : public ImageService {
       co_return Error{Code::conflict, "the CRI cannot remove just one name of \"" + ref +
                                           "\"; to remove all of them, name " + image.id};
     }
-    auto removing = client_.call("ImageService/RemoveImage", image_request(image.id));
-    SKIFF_CO_CHECK(co_await std::move(removing));
+    SKIFF_CO_CHECK(co_await client_.call("ImageService/RemoveImage", image_request(image.id)));
     if (!std::as_const(records_)["images"].has(image.id)) co_return Result<void>();
     records_.member("images").erase(image.id);
     co_return co_await save();
@@ -102,12 +100,10 @@ class RemoteImages final : public ImageService {
   // containerd before 1.6.22 does not pin it, and a node without its registry cannot get it back.
   Task<Result<std::string>> sandbox_image_id() {
     const std::string no_sandbox;
-    auto calling = client_.details(no_sandbox, "config");
-    SKIFF_CO_TRY(const api::Value config, co_await std::move(calling));
+    SKIFF_CO_TRY(const api::Value config, co_await client_.details(no_sandbox, "config"));
     const std::string name = config["sandboxImage"].as_string();
     if (name.empty()) co_return std::string();
-    auto finding = client_.call("ImageService/ImageStatus", image_request(name));
-    SKIFF_CO_TRY(const Reply reply, co_await std::move(finding));
+    SKIFF_CO_TRY(const Reply reply, co_await client_.call("ImageService/ImageStatus", image_request(name)));
     co_return reply.message(1).text(1);
   }
 
@@ -154,8 +150,7 @@ class RemoteImages final : public ImageService {
     grpc::Message request, credentials;
     credentials.text(1, auth.username).text(2, auth.password).text(5, auth.identity_token);
     request.item(1, grpc::Message().text(1, ref).take()).text(2, credentials.take());
-    auto pulling = client_.call("ImageService/PullImage", request.take(), 24h);
-    SKIFF_CO_TRY(const Reply reply, co_await std::move(pulling));
+    SKIFF_CO_TRY(const Reply reply, co_await client_.call("ImageService/PullImage", request.take(), 24h));
     const std::string pulled = reply.text(1);
     SKIFF_CO_TRY(Image image, co_await resolve(pulled));
     if (identities.empty() && !image.access.is_restricted()) co_return image;
@@ -174,10 +169,9 @@ class RemoteImages final : public ImageService {
 
   Task<Result<void>> save() {
     const Mutex::Lock lock = co_await saving_.lock();
-    auto write = [path = path_, text = api::to_json(records_)] {
+    co_return co_await env_.blocking->run([path = path_, text = api::to_json(records_)] {
       return files::write_private(path, text);
-    };
-    co_return co_await env_.blocking->run(std::move(write));
+    });
   }
 
   Env env_;

@@ -71,8 +71,7 @@ Task<Result<CgroupDriver>> RemoteRuntime::cgroup_driver() {
   if (!reply && reply.error().code != Code::not_acceptable) co_return reply.error();
   bool systemd = reply && reply->has(1) && reply->message(1).number(1) == 0;
   if (!reply) {  // containerd 1.x lacks that call, but shows its configuration
-    auto calling = client_.details(empty, "config");
-    SKIFF_CO_TRY(const api::Value config, co_await std::move(calling));
+    SKIFF_CO_TRY(const api::Value config, co_await client_.details(empty, "config"));
     const api::Value& containerd = config["containerd"];
     const api::Value& handler =
         containerd["runtimes"][containerd["defaultRuntimeName"].as_string()];
@@ -108,8 +107,7 @@ Task<Result<std::string>> RemoteRuntime::run_sandbox(SandboxConfig config) {
   SKIFF_CO_CHECK(co_await cgroup_thread_.run(std::move(create)));
   grpc::Message request;
   request.item(1, encode_sandbox(config, options_)).text(2, config.runtime_handler);
-  auto running = client_.call("RuntimeService/RunPodSandbox", request.take(), 2 * Client::kTimeout);
-  const Result<Reply> reply = co_await std::move(running);
+  const Result<Reply> reply = co_await client_.call("RuntimeService/RunPodSandbox", request.take(), 2 * Client::kTimeout);
   if (!reply) {
     // The caller can only remove a sandbox that this call has left if it is in the cache.
     for (;;) {
@@ -117,8 +115,7 @@ Task<Result<std::string>> RemoteRuntime::run_sandbox(SandboxConfig config) {
       if (listed) break;
       co_await env_.clock->sleep_for(1s);
     }
-    auto remove = [cgroups, group = pod_cgroup(config)] { return cgroups->remove(group); };
-    (void)co_await cgroup_thread_.run(std::move(remove));  // fails if another sandbox uses it
+    (void)co_await cgroup_thread_.run([cgroups, group = pod_cgroup(config)] { return cgroups->remove(group); });  // fails if another sandbox uses it
     co_return reply.error();
   }
   const std::string id = reply->text(1);
@@ -174,8 +171,7 @@ Task<Result<void>> RemoteRuntime::limit_all_pods(Resources limits) {
   SandboxConfig any_pod;
   set_cgroup_driver(any_pod, driver);
   SKIFF_CO_TRY(sys::Cgroups* const cgroups, cgroups_of(any_pod));
-  auto work = [cgroups, limits] { return limit_kubepods(*cgroups, limits); };
-  co_return co_await cgroup_thread_.run(std::move(work));
+  co_return co_await cgroup_thread_.run([cgroups, limits] { return limit_kubepods(*cgroups, limits); });
 }
 
 Task<void> RemoteRuntime::update_qos_shares(SandboxConfig config) {
@@ -185,10 +181,9 @@ Task<void> RemoteRuntime::update_qos_shares(SandboxConfig config) {
     if (s.state == SandboxState::ready && s.config.qos_class == "burstable")
       burstable += s.config.resources.cpu_shares;
   }
-  auto work = [burstable, &cgroups] {
+  const Result<void> set = co_await cgroup_thread_.run([burstable, &cgroups] {
     return cgroups ? set_qos_shares(**cgroups, burstable) : Result<void>(cgroups.error());
-  };
-  const Result<void> set = co_await cgroup_thread_.run(std::move(work));
+  });
   if (!set)
     log::warn("runtime", "failed to set the QoS classes' CPU shares", {{"error", set.error()}});
 }
@@ -197,8 +192,7 @@ Task<Result<void>> RemoteRuntime::update_sandbox_resources(std::string id, Resou
   SKIFF_CO_TRY(const SandboxStatus sandbox, sandbox_status(id));
   SKIFF_CO_TRY(sys::Cgroups* const cgroups, cgroups_of(sandbox.config));
   // A runtime removes the cgroups of containers that have exited.
-  auto work = [&] { return resize_pod_cgroup(*cgroups, sandbox.config, {}, resources); };
-  SKIFF_CO_CHECK(co_await cgroup_thread_.run(std::move(work)));
+  SKIFF_CO_CHECK(co_await cgroup_thread_.run([&] { return resize_pod_cgroup(*cgroups, sandbox.config, {}, resources); }));
   SKIFF_CO_CHECK(co_await save_resources(id, resources));
   SKIFF_CO_CHECK(co_await refresh_sandbox(id));
   co_await update_qos_shares(sandbox.config);
@@ -206,8 +200,7 @@ Task<Result<void>> RemoteRuntime::update_sandbox_resources(std::string id, Resou
 }
 
 Task<Result<std::string>> RemoteRuntime::sandbox_image(std::string sandbox_id) {
-  auto calling = client_.details(sandbox_id, "info");
-  SKIFF_CO_TRY(const api::Value details, co_await std::move(calling));
+  SKIFF_CO_TRY(const api::Value details, co_await client_.details(sandbox_id, "info"));
   if (!details["image"].as_string().empty()) co_return details["image"].as_string();
   co_return unavailable(info_.name + " does not tell which image its sandboxes use");
 }
@@ -219,9 +212,7 @@ std::string RemoteRuntime::sub_path_directory(const std::string& sandbox_id,
 
 Task<Result<void>> RemoteRuntime::release_sub_paths(std::string sandbox_id, std::string name) {
   const std::string directory = sub_path_directory(sandbox_id, name);
-  auto work = [directory] { return unbind_sub_paths(directory); };
-  auto releasing = isolated_.run("release " + directory, kVolumeTimeout, std::move(work));
-  co_return co_await std::move(releasing);
+  co_return co_await isolated_.run("release " + directory, kVolumeTimeout, [directory] { return unbind_sub_paths(directory); });
 }
 
 Task<Result<std::string>> RemoteRuntime::create_container(std::string sandbox_id,
@@ -240,9 +231,7 @@ Task<Result<std::string>> RemoteRuntime::create_container(std::string sandbox_id
       SKIFF_CO_CHECK(co_await remove_container(id));
   }
   const std::string directory = sub_path_directory(sandbox_id, config.name);
-  auto bind = [directory, mounts = config.mounts] { return bind_sub_paths(mounts, directory); };
-  auto binding = isolated_.run("bind " + directory, kVolumeTimeout, std::move(bind));
-  SKIFF_CO_TRY(config.mounts, co_await std::move(binding));
+  SKIFF_CO_TRY(config.mounts, co_await isolated_.run("bind " + directory, kVolumeTimeout, [directory, mounts = config.mounts] { return bind_sub_paths(mounts, directory); }));
   SKIFF_CO_TRY(const sys::Cgroups* const cgroups, cgroups_of(sandbox.config));
   const StringMap unified = unified_settings(*cgroups, sandbox.config);
   grpc::Message request;
@@ -250,8 +239,7 @@ Task<Result<std::string>> RemoteRuntime::create_container(std::string sandbox_id
   SandboxConfig pod = sandbox.config;
   pod.privileged |= config.security.privileged;  // an ephemeral container is newer than its sandbox
   request.item(3, encode_sandbox(pod, options_));
-  auto creating = client_.call("RuntimeService/CreateContainer", request.take());
-  SKIFF_CO_TRY(const Reply reply, co_await std::move(creating));
+  SKIFF_CO_TRY(const Reply reply, co_await client_.call("RuntimeService/CreateContainer", request.take()));
   const std::string id = reply.text(1);
   SKIFF_CO_CHECK(co_await refresh_container(id));
   co_return id;
@@ -273,10 +261,8 @@ Task<Result<void>> RemoteRuntime::stop_container(std::string id, Duration grace)
   if (!container || container->state == ContainerState::exited) co_return Result<void>();
   // A deadline must stay representable, however long the grace period is.
   const Duration wait = std::min<Duration>(grace, 24h) + Client::kTimeout;
-  auto stopping =
-      client_.call("RuntimeService/StopContainer",
+  const Result<Reply> stopped = co_await client_.call("RuntimeService/StopContainer",
                    grpc::Message().text(1, id).number(2, whole_seconds(grace)).take(), wait);
-  const Result<Reply> stopped = co_await std::move(stopping);
   if (!stopped && stopped.error().code != Code::not_found)
     co_return runtime_failure(stopped.error());
   const Result<void> refreshed = co_await refresh_container(id);
@@ -288,8 +274,7 @@ Task<Result<void>> RemoteRuntime::remove_container(std::string id) {
   const Result<ContainerStatus> container = container_status(id);
   if (!container) co_return Result<void>();
   SKIFF_CO_CHECK(co_await call_ignoring_not_found("RuntimeService/RemoveContainer", id));
-  auto remove = [file = resources_file(id)] { ::unlink(file.c_str()); };
-  co_await env_.blocking->run(std::move(remove));
+  co_await env_.blocking->run([file = resources_file(id)] { ::unlink(file.c_str()); });
   const KeyedMutex::Lock lock = co_await refreshing_.lock(id);
   containers_.erase(id);
   emit(RuntimeEvent::Type::container_removed, container->sandbox_id, id);
@@ -297,10 +282,8 @@ Task<Result<void>> RemoteRuntime::remove_container(std::string id) {
 }
 
 Task<Result<void>> RemoteRuntime::update_container_resources(std::string id, Resources resources) {
-  auto updating =
-      client_.call("RuntimeService/UpdateContainerResources",
-                   grpc::Message().text(1, id).item(2, encode_resources(resources)).take());
-  SKIFF_CO_CHECK(co_await std::move(updating));
+  SKIFF_CO_CHECK(co_await client_.call("RuntimeService/UpdateContainerResources",
+                   grpc::Message().text(1, id).item(2, encode_resources(resources)).take()));
   SKIFF_CO_CHECK(co_await save_resources(id, resources));
   co_return co_await refresh_container(id);
 }
@@ -309,10 +292,8 @@ Task<Result<ExecResult>> RemoteRuntime::exec_sync(std::string id, std::vector<st
                                                   Duration timeout) {
   const Duration wait =
       timeout > Duration::zero() ? std::min<Duration>(timeout, 24h) + Client::kTimeout : 24h;
-  auto running =
-      client_.call("RuntimeService/ExecSync",
+  const Result<Reply> reply = co_await client_.call("RuntimeService/ExecSync",
                    command_request(id, command).number(3, whole_seconds(timeout)).take(), wait);
-  const Result<Reply> reply = co_await std::move(running);
   if (!reply && reply.error().code == Code::timeout) co_return reply.error();
   if (!reply) co_return runtime_failure(reply.error());
   ExecResult result;
@@ -325,10 +306,8 @@ Task<Result<ExecResult>> RemoteRuntime::exec_sync(std::string id, std::vector<st
 Task<Result<std::unique_ptr<Stream>>> RemoteRuntime::exec(std::string id, ExecRequest request) {
   grpc::Message message = command_request(id, request.command);
   message.number(3, request.tty).number(4, request.stdin_open).number(5, 1).number(6, !request.tty);
-  auto calling = client_.call("RuntimeService/Exec", message.take());
-  SKIFF_CO_TRY(const Reply reply, co_await std::move(calling));
-  auto opening = open_command_stream(env_, &tasks_, reply.text(1), std::move(request));
-  co_return co_await std::move(opening);
+  SKIFF_CO_TRY(const Reply reply, co_await client_.call("RuntimeService/Exec", message.take()));
+  co_return co_await open_command_stream(env_, &tasks_, reply.text(1), std::move(request));
 }
 
 Task<Result<std::unique_ptr<Stream>>> RemoteRuntime::attach(std::string id, bool with_stdin) {
@@ -338,18 +317,14 @@ Task<Result<std::unique_ptr<Stream>>> RemoteRuntime::attach(std::string id, bool
   request.stdin_open = with_stdin && container.config.stdin_open;
   grpc::Message message;
   message.text(1, id).number(2, request.stdin_open).number(3, request.tty);
-  auto calling =
-      client_.call("RuntimeService/Attach", message.number(4, 1).number(5, !request.tty).take());
-  SKIFF_CO_TRY(const Reply reply, co_await std::move(calling));
-  auto opening = open_command_stream(env_, &tasks_, reply.text(1), std::move(request));
-  co_return co_await std::move(opening);
+  SKIFF_CO_TRY(const Reply reply, co_await client_.call("RuntimeService/Attach", message.number(4, 1).number(5, !request.tty).take()));
+  co_return co_await open_command_stream(env_, &tasks_, reply.text(1), std::move(request));
 }
 
 Task<Result<int>> RemoteRuntime::dial(std::string sandbox_id, std::uint16_t port) {
   SKIFF_CO_TRY(const Reply reply,
                co_await client_.call_on("RuntimeService/PortForward", sandbox_id));
-  auto opening = open_port_stream(env_, &tasks_, reply.text(1), port);
-  co_return co_await std::move(opening);
+  co_return co_await open_port_stream(env_, &tasks_, reply.text(1), port);
 }
 
 Task<Result<void>> RemoteRuntime::reopen_log(std::string id) {
@@ -360,10 +335,9 @@ Task<Result<void>> RemoteRuntime::reopen_log(std::string id) {
 // Cgroups come first: they have more figures than the CRI, and eviction must work without an
 // answer.
 Task<Result<std::vector<ContainerUsage>>> RemoteRuntime::container_stats(std::string sandbox_id) {
-  auto calling = client_.call(
+  const Result<Reply> reply = co_await client_.call(
       "RuntimeService/ListContainerStats",
       grpc::Message().item(1, grpc::Message().text(2, sandbox_id).take()).take(), kStatsTimeout);
-  const Result<Reply> reply = co_await std::move(calling);
   std::map<std::string, Reply> reported;
   if (reply) {
     for (const Reply& stats : reply->messages(1)) reported[stats.message(1).text(1)] = stats;
@@ -375,10 +349,9 @@ Task<Result<std::vector<ContainerUsage>>> RemoteRuntime::container_stats(std::st
     const auto sandbox = sandboxes_.find(c.sandbox_id);
     if (c.state != ContainerState::running || sandbox == sandboxes_.end()) continue;
     SKIFF_CO_TRY(const sys::Cgroups* const cgroups, cgroups_of(sandbox->second.config));
-    auto read = [cgroups, pod = pod_cgroup(sandbox->second.config), id = c.id] {
+    const std::optional<sys::CgroupStats> measured = co_await env_.blocking->run([cgroups, pod = pod_cgroup(sandbox->second.config), id = c.id] {
       return container_cgroup_stats(*cgroups, pod, id);
-    };
-    const std::optional<sys::CgroupStats> measured = co_await env_.blocking->run(std::move(read));
+    });
     const Reply& stats = reported[c.id];
     if (!measured && !stats.has(2)) continue;
     const WallTime now = env_.clock->wall();
@@ -394,11 +367,10 @@ Task<Result<std::vector<ContainerUsage>>> RemoteRuntime::container_stats(std::st
 Task<Result<Usage>> RemoteRuntime::sandbox_stats(std::string id) {
   SKIFF_CO_TRY(const SandboxStatus sandbox, sandbox_status(id));
   SKIFF_CO_TRY(const sys::Cgroups* const cgroups, cgroups_of(sandbox.config));
-  auto work = [&, at = env_.clock->wall()]() -> Result<Usage> {
+  co_return co_await env_.blocking->run([&, at = env_.clock->wall()]() -> Result<Usage> {
     SKIFF_TRY(auto stats, cgroups->stats(pod_cgroup(sandbox.config)));
     return Usage{std::move(stats), at};
-  };
-  co_return co_await env_.blocking->run(std::move(work));
+  });
 }
 
 Task<Result<SandboxDiskUsage>> RemoteRuntime::disk_usage(std::string sandbox_id) {

@@ -60,8 +60,7 @@ Task<Result<void>> Session::connect(Env env, std::string url, const char* protoc
   request.headers.add("Connection", "Upgrade");
   request.headers.add("Upgrade", "SPDY/3.1");
   request.headers.add("X-Stream-Protocol-Version", protocol);
-  auto requesting = client.stream(std::move(request));
-  SKIFF_CO_TRY(const auto response, co_await std::move(requesting));
+  SKIFF_CO_TRY(const auto response, co_await client.stream(std::move(request)));
   if (response->status() != 101) {
     co_return unavailable("the container runtime's streaming server answered with status " +
                           std::to_string(response->status()));
@@ -134,8 +133,7 @@ Task<void> Session::send(std::uint32_t channel) {
         asio::buffer(piece), asio::redirect_error(asio::use_awaitable, ec));
     if (ec) break;
     piece.resize(size);
-    auto writing = link->write(channel, std::move(piece));
-    const Result<void> written = co_await std::move(writing);
+    const Result<void> written = co_await link->write(channel, std::move(piece));
     if (!written) co_return;
   }
   co_await link->finish(channel);
@@ -218,8 +216,7 @@ Task<Result<std::unique_ptr<Stream>>> open_command_stream(Env env, TaskGroup* ta
   UniqueFd& last = request.tty ? stream->resize_socket : stream->err;
   const char* type = request.tty ? "resize" : "stderr";
   SKIFF_CO_TRY(last, co_await session->open_socket(type));
-  auto accepting = with_timeout(*env.clock, kStreamTimeout, "streams", session->await_accepted());
-  SKIFF_CO_CHECK(co_await std::move(accepting));
+  SKIFF_CO_CHECK(co_await with_timeout(*env.clock, kStreamTimeout, "streams", session->await_accepted()));
   tasks->spawn("CRI stream", relay(session));
   co_return std::unique_ptr<Stream>(std::move(stream));
 }
@@ -230,8 +227,7 @@ Task<Result<int>> open_port_stream(Env env, TaskGroup* tasks, std::string url, s
   session->headers.add("requestid", "0");
   SKIFF_CO_CHECK(co_await session->connect(env, url, "portforward.k8s.io"));
   SKIFF_CO_TRY(UniqueFd socket, co_await session->open_socket("data"));
-  auto accepting = with_timeout(*env.clock, kStreamTimeout, "streams", session->await_accepted());
-  SKIFF_CO_CHECK(co_await std::move(accepting));
+  SKIFF_CO_CHECK(co_await with_timeout(*env.clock, kStreamTimeout, "streams", session->await_accepted()));
   tasks->spawn("CRI port forward", relay_port(session));
   co_return socket.release();
 }

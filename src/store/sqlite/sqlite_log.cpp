@@ -69,8 +69,7 @@ class SqliteLog final : public Log {
   }
 
   Task<Result<Recovered>> replay(std::function<void(Record)> each) override {
-    auto load_keys = [this] { return file_->load_keys(); };
-    SKIFF_CO_CHECK(co_await writer_thread_.run(std::move(load_keys)));
+    SKIFF_CO_CHECK(co_await writer_thread_.run([this] { return file_->load_keys(); }));
     // The next batch is read and verified while the store loads this one.
     using Batch = Result<std::vector<Record>>;
     Channel<Batch> batches(env_.executor, 2);
@@ -138,8 +137,7 @@ class SqliteLog final : public Log {
     for (std::size_t from = 0; from < records.size(); from += kRecordsPerLookup) {
       const std::span<const Record> chunk =
           std::span(records).subspan(from, std::min(kRecordsPerLookup, records.size() - from));
-      auto job = [this, chunk] { return reader_->superseded_by(chunk); };
-      auto found = co_await reader_thread_.run(std::move(job));
+      auto found = co_await reader_thread_.run([this, chunk] { return reader_->superseded_by(chunk); });
       if (!found) co_return found.error();
       std::move(found->begin(), found->end(), std::back_inserter(all));
     }
@@ -159,8 +157,7 @@ class SqliteLog final : public Log {
   }
 
   Task<Result<void>> sync() override {
-    auto job = [this] { return file_->sync(); };
-    co_return co_await writer_thread_.run(std::move(job));
+    co_return co_await writer_thread_.run([this] { return file_->sync(); });
   }
 
   Task<Result<void>> compact(Revision revision) override {
@@ -179,17 +176,15 @@ class SqliteLog final : public Log {
       });
     });
     for (bool more = true; more;) {
-      auto job = [this]() -> Result<bool> {
+      const auto done = co_await writer_thread_.run([this]() -> Result<bool> {
         if (!file_->compaction_due(now_)) return false;
         SKIFF_TRY(const auto remaining, step());
         return remaining == SqliteFile::RemainingWork::versions;
-      };
-      const auto done = co_await writer_thread_.run(std::move(job));
+      });
       if (!done) co_return done.error();
       more = *done;
       if (more && disk_->unsynced_bytes > kMaxUnsyncedBytes) {
-        auto sync = [this] { return reader_->sync_wal(); };
-        SKIFF_CO_CHECK(co_await reader_thread_.run(std::move(sync)));
+        SKIFF_CO_CHECK(co_await reader_thread_.run([this] { return reader_->sync_wal(); }));
       }
     }
     co_return Result<void>();
@@ -197,21 +192,18 @@ class SqliteLog final : public Log {
 
   Task<Result<void>> close() override {
     stopping_ = true;
-    auto close_reader = [this] { reader_.reset(); };
-    co_await reader_thread_.run(std::move(close_reader));
-    auto job = [this] {
+    co_await reader_thread_.run([this] { reader_.reset(); });
+    co_return co_await writer_thread_.run([this] {
       auto outcome = file_->close();
       file_.reset();
       return outcome;
-    };
-    co_return co_await writer_thread_.run(std::move(job));
+    });
   }
 
  private:
   Task<void> read_ahead(Channel<Result<std::vector<Record>>>* out) {
     for (bool more = true; more;) {
-      auto job = [this] { return reader_->read(); };
-      auto records = co_await reader_thread_.run(std::move(job));
+      auto records = co_await reader_thread_.run([this] { return reader_->read(); });
       more = records && !records->empty();
       if (more || !records) co_await out->push(std::move(records));
     }
@@ -228,8 +220,7 @@ class SqliteLog final : public Log {
 
   Task<Result<void>> run_search(SearchPtr search) {
     for (;;) {
-      auto job = [this, search] { return reader_->search(*search); };
-      const auto done = co_await reader_thread_.run(std::move(job));
+      const auto done = co_await reader_thread_.run([this, search] { return reader_->search(*search); });
       if (!done) co_return done.error();
       if (*done) co_return Result<void>();
     }
@@ -239,8 +230,7 @@ class SqliteLog final : public Log {
     while (!search->newest.empty() || !search->found.empty()) {
       const std::size_t maximum = limit == 0 ? SIZE_MAX : limit - out->size();
       if (maximum == 0) break;
-      auto job = [this, search, maximum] { return reader_->fetch(*search, maximum); };
-      auto chunk = co_await reader_thread_.run(std::move(job));
+      auto chunk = co_await reader_thread_.run([this, search, maximum] { return reader_->fetch(*search, maximum); });
       if (!chunk) co_return chunk.error();
       std::move(chunk->begin(), chunk->end(), std::back_inserter(*out));
     }

@@ -74,8 +74,7 @@ Task<Result<http::ClientResponse>> AccessChecker::get(std::string url) {
 }
 
 Task<void> AccessChecker::get_and_discard(std::string url) {
-  auto request = get(std::move(url));
-  (void)co_await std::move(request);
+  (void)co_await get(std::move(url));
 }
 
 std::string AccessChecker::pod_url(const Machine& machine) {

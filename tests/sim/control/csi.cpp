@@ -45,8 +45,7 @@ Task<void> advance(client::Client* client, api::ObjectPtr attachment, Disks* dis
   } else {
     co_return;
   }
-  Task<void> patching = patch(client, std::move(ref), std::move(change));
-  co_await std::move(patching);
+  co_await patch(client, std::move(ref), std::move(change));
 }
 
 }  // namespace

@@ -51,8 +51,7 @@ class FaultyClient final : public client::Client {
   }
   Task<Result<std::unique_ptr<client::WatchStream>>> watch(client::Ref ref,
                                                            client::ListOptions options) override {
-    auto request = read(api_->watch(std::move(ref), std::move(options)));
-    auto stream = co_await std::move(request);
+    auto stream = co_await read(api_->watch(std::move(ref), std::move(options)));
     if (!stream) co_return stream.error();
     co_return std::unique_ptr<client::WatchStream>(
         std::make_unique<FaultyWatch>(faults_, std::move(*stream)));

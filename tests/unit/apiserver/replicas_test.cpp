@@ -521,8 +521,7 @@ struct TestLeadership final : registry::Leadership {
 
 Task<void> create_service(client::Client* client, std::optional<Code>* error) {
   const client::Ref ref = client::resources::kServices.at("default", "");
-  auto creating = client->create(ref, api::parse_json(named("first", kNodePort)).value(), {});
-  const auto created = co_await std::move(creating);
+  const auto created = co_await client->create(ref, api::parse_json(named("first", kNodePort)).value(), {});
   if (!created) *error = created.error().code;
 }
 

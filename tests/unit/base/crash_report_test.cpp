@@ -27,8 +27,7 @@ volatile bool keeps_recursing = true;  // NOLINT: keeps the compiler from removi
 
 Task<void> overflow_on_a_thread(BlockingPool* pool) {
   const Activity activity("reconcile", "shop", "web", "v1/pods", "1");
-  auto work = [] { return overflow_stack(); };
-  co_await pool->run(std::move(work));
+  co_await pool->run([] { return overflow_stack(); });
 }
 
 Task<void> run_crashing_component(Env env) {

@@ -120,8 +120,7 @@ TEST_CASE("offload: in a simulation, a step suspends its caller and runs on the 
     return offload(step);
   };
   const auto request = [&]() -> Task<void> {
-    Task<Result<void>> running = run_offloading("a", function);
-    const Result<void> result = co_await std::move(running);
+    const Result<void> result = co_await run_offloading("a", function);
     CHECK(result.has_value());
   };
   group.spawn("request", request());

@@ -115,12 +115,10 @@ TEST_CASE("race returns when one task ends, after the other has stopped") {
   };
   auto run = [&](Duration one, Duration other) -> Task<void> {
     Task<void> first = sleep("one", one);
-    Task<void> second = sleep("other", other);
-    co_await race(std::move(first), std::move(second));
+    co_await race(std::move(first), sleep("other", other));
     reported.emplace_back("over");
     Task<int> seven = value(one);
-    Task<void> limit = sleep("limit", other);
-    const auto got = co_await race_for(std::move(seven), std::move(limit));
+    const auto got = co_await race_for(std::move(seven), sleep("limit", other));
     reported.push_back(got ? std::to_string(*got) : "nothing");
   };
   SECTION("the first") {

@@ -329,8 +329,7 @@ TEST_CASE("a task can be cancelled after writing a batch") {
 TEST_CASE("a deletion without a name is refused") {
   Fixture f;
   auto body = [](Fixture* fixture) -> Task<void> {
-    auto removal = fixture->client->remove(kDeployments.in("a"));
-    const auto removed = co_await std::move(removal);
+    const auto removed = co_await fixture->client->remove(kDeployments.in("a"));
     REQUIRE(removed.has_error());
     CHECK(removed.error().message == "resource name may not be empty");
   };

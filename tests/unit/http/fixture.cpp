@@ -51,8 +51,7 @@ Task<void> TestHandler::write_flood(Exchange& exchange) {
   co_await exchange.start(Response::text(200, ""));
   const auto block = std::make_shared<const std::string>(256 * 1024, 'x');
   for (;;) {
-    Buffers part{Buffer(block)};
-    const Result<void> written = co_await exchange.write(std::move(part));
+    const Result<void> written = co_await exchange.write(Buffers{Buffer(block)});
     if (!written) {
       flood = written.error().message;
       co_return;
@@ -70,8 +69,7 @@ Task<void> TestHandler::echo_bytes(Exchange& exchange) {
   for (;;) {
     auto n = co_await (*stream)->read_some(bytes);
     if (!n || *n == 0) break;
-    Buffers out{Buffer(std::string(bytes, *n))};
-    const Result<void> written = co_await (*stream)->write(std::move(out));
+    const Result<void> written = co_await (*stream)->write(Buffers{Buffer(std::string(bytes, *n))});
     if (!written) break;
   }
   (*stream)->close();
@@ -108,8 +106,7 @@ Task<void> TestHandler::handle(Request request, Exchange& exchange) {
   } else if (path == "/stream" || path == "/abort") {
     co_await exchange.start(Response::text(200, "head\n"));
     for (std::size_t i = 0; i < number(request, "n"); ++i) {
-      Buffers part{Buffer::literal("part "), Buffer(std::to_string(i) + "\n")};
-      co_await exchange.write(std::move(part));
+      co_await exchange.write(Buffers{Buffer::literal("part "), Buffer(std::to_string(i) + "\n")});
     }
     if (path == "/abort") exchange.abort();
   } else if (path == "/known") {
@@ -117,8 +114,7 @@ Task<void> TestHandler::handle(Request request, Exchange& exchange) {
     head.length = number(request, "n");
     co_await exchange.start(std::move(head));
     for (std::size_t i = 0; i < number(request, "send"); ++i) {
-      Buffers part{Buffer::literal("x")};
-      co_await exchange.write(std::move(part));
+      co_await exchange.write(Buffers{Buffer::literal("x")});
     }
   } else if (path == "/read") {
     co_await count_body(request.body.size(), number(request, "most"), exchange);

@@ -43,8 +43,7 @@ struct HealthServer {
     asio::io_context io;
     std::string verdict;
     auto run = [&]() -> Task<void> {
-      auto asking = check_grpc_health("127.0.0.1", port, service);
-      const auto result = co_await std::move(asking);
+      const auto result = co_await check_grpc_health("127.0.0.1", port, service);
       verdict = result ? "up" : result.error().message;
     };
     TaskGroup group(io.get_executor());

@@ -150,8 +150,7 @@ class World {
   }
   Task<void> write_one(Store* store, Op op, std::size_t number) {
     const std::string key = op.key;
-    auto batch = ops(std::move(op));
-    const auto committed = (co_await store->commit(std::move(batch)))[0];
+    const auto committed = (co_await store->commit(ops(std::move(op))))[0];
     Operation& o = operations_[number];
     if (!committed && committed.error().code == Code::unavailable) {
       if (committed.error().message.find("nothing was") != std::string::npos) absent_.push_back(o);

@@ -105,8 +105,7 @@ TEST_CASE("writes are rejected when too many are pending") {
   control->held = true;
   std::vector<Code> codes;
   auto write = [&](std::string key) -> Task<void> {
-    auto one = ops(put(std::move(key), std::string(800, 'x')));
-    const auto results = co_await store->commit(std::move(one));
+    const auto results = co_await store->commit(ops(put(std::move(key), std::string(800, 'x'))));
     codes.push_back(results[0] ? Code::internal : results[0].error().code);
   };
   for (const char* key : {"/1", "/2", "/3"}) loop.spawn(write(key));

@@ -276,8 +276,7 @@ class Planner {
         const Activity activity(view.operation, view.ns, view.name, view.resource, view.uid);
         api::RegexVerdict verdict;
         if (pattern_budget_.has_left(route.ns())) {
-          auto checking = api::check_regex_offloading(std::move(pattern), api::RegexUse::route);
-          verdict = co_await std::move(checking);
+          verdict = co_await api::check_regex_offloading(std::move(pattern), api::RegexUse::route);
         }
         valid = valid && verdict.valid;
         if (pattern_budget_.spend(route.ns(), [&] { return verdict.cost; })) continue;

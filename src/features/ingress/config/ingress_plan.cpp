@@ -153,8 +153,7 @@ Task<void> check_patterns(const std::vector<Ptr<networkingv1::Ingress>>* ingress
                             ingress->uid());
     for (const std::string_view pattern : patterns) {
       if (!budget.has_left(ingress->ns())) break;
-      Task<std::size_t> checking = nginx::pattern_cost_offloading(std::string(pattern));
-      const std::size_t cost = co_await std::move(checking);
+      const std::size_t cost = co_await nginx::pattern_cost_offloading(std::string(pattern));
       budget.spend(ingress->ns(), [cost] { return cost; });
     }
   }

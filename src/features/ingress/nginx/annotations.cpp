@@ -119,9 +119,7 @@ std::size_t pattern_cost(std::string_view pattern) { return check_path_pattern(p
 
 Task<std::size_t> pattern_cost_offloading(std::string pattern) {
   if (api::min_regex_cost(pattern) <= kMaxParsingCost && !is_plain_path(pattern)) {
-    Task<api::RegexVerdict> checking =
-        api::check_regex_offloading(routed_pattern(pattern), api::RegexUse::byte_route);
-    co_await std::move(checking);
+    co_await api::check_regex_offloading(routed_pattern(pattern), api::RegexUse::byte_route);
   }
   co_return pattern_cost(pattern);
 }

@@ -98,8 +98,7 @@ Task<void> ConfigTracker::start(TaskGroup* group) {
   group->spawn("gateways", gateways_.run(group));
   // An offline agent cannot learn that a CRD is absent, and a CRD may be missing from a set.
   constexpr Duration kGatewayTimeout = 10s;
-  Task<void> waiting = race(gateways_.wait_synced(), env_.clock->sleep_for(kGatewayTimeout));
-  co_await std::move(waiting);
+  co_await race(gateways_.wait_synced(), env_.clock->sleep_for(kGatewayTimeout));
 }
 
 std::vector<Ptr<networkingv1::Ingress>> ConfigTracker::served_ingresses() const {
@@ -123,11 +122,9 @@ Task<void> ConfigTracker::refresh(TaskGroup* group) {
       claims.push_back({ingress.object(), {ingress->ns(), ""}, claimed_hosts(*ingress)});
       if (work.add(claims.back().hosts.size())) co_await yield();
     }
-    Task<HostAssignment> assigning = assign_hosts(std::move(claims), web_ports_);
-    HostAssignment hosts = co_await std::move(assigning);
+    HostAssignment hosts = co_await assign_hosts(std::move(claims), web_ports_);
     for (const auto& conflict : hosts.conflicts) report_conflict(*conflict.object, conflict.host);
-    auto planning = plan_ingresses_yielding(std::move(ingresses), std::move(hosts.owners));
-    IngressPlan served = co_await std::move(planning);
+    IngressPlan served = co_await plan_ingresses_yielding(std::move(ingresses), std::move(hosts.owners));
     refresh_routes(std::move(served), std::move(gateways), *group);
   }
   if (std::exchange(credentials_stale_, false)) {
@@ -362,8 +359,7 @@ Task<Result<void>> ConfigTracker::send_owners(
     for (std::size_t i = 0; i < kHostsPerFrame && next != owners_.hosts.end(); ++i, ++next) {
       frame.member("hostOwners").set(next->first, to_value(next->second));
     }
-    Task<Result<void>> sending = (*send)(std::move(frame));
-    SKIFF_CO_CHECK(co_await std::move(sending));
+    SKIFF_CO_CHECK(co_await (*send)(std::move(frame)));
     co_await yield();
   }
   co_return Result<void>();

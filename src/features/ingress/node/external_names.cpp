@@ -51,8 +51,7 @@ Task<void> ExternalNames::run() {
       co_await race(added_.wait(), env_.clock->sleep_until(next));
     }
     for (const Name& name : round) {
-      auto look_up = [host = name.name] { return http::resolve_addresses(host); };
-      auto found = co_await env_.blocking->run(std::move(look_up));
+      auto found = co_await env_.blocking->run([host = name.name] { return http::resolve_addresses(host); });
       if (entries_.contains(name)) record(name, std::move(found));
     }
   }

@@ -66,8 +66,7 @@ Task<void> GatewayWatcher::wait_synced() {
 Task<GatewayPlan> GatewayWatcher::plan(WebPorts web_ports) const {
   // An invalid certificate is replaced by the default one and reported in the listener's status.
   const bool is_complete = ready_;
-  Task<GatewayPlan> planning = plan_gateways(informers_.inputs(), web_ports);
-  GatewayPlan planned = co_await std::move(planning);
+  GatewayPlan planned = co_await plan_gateways(informers_.inputs(), web_ports);
   if (is_complete) co_return planned;
   // A policy may be missing, so nothing is served. The known hosts stay closed to Ingresses.
   GatewayPlan reserved;

@@ -82,10 +82,9 @@ Task<Verdict> AccessControl::authenticate(Admission* admission) {
     if (decided() && (verdict || !settings.allowed_sources.empty())) co_return verdict;
   }
   if (settings.basic_auth) {
-    Task<Verdict> checking = policy.users.check(std::string(request.headers.get("Authorization")),
+    verdict = co_await policy.users.check(std::string(request.headers.get("Authorization")),
                                                 settings.basic_auth->realm, &hashing_,
                                                 std::string(admission->route->ns()));
-    verdict = co_await std::move(checking);
     if (decided()) co_return verdict;
   }
   if (settings.external_auth) {

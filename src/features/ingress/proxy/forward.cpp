@@ -154,8 +154,7 @@ Task<void> Forwarder::handle(http::Request request, http::Exchange& exchange) {
   const ScopeExit log_request([&] { log_.add(state.log_entry); });
   std::string ns;
   if (!routing_.find_on_loop(state.request, state, ns)) {
-    Task<void> finding = routing_.find_on_thread(&state.request, &state, std::move(ns));
-    co_await std::move(finding);
+    co_await routing_.find_on_thread(&state.request, &state, std::move(ns));
   }
   co_await forward(&state);
 }
@@ -257,8 +256,7 @@ void Forwarder::mirror(const RequestState& state) {
 
 Task<void> Forwarder::send_mirror(TransportPtr transport, http::ClientRequest request,
                                   Shares::Lease lease) {
-  auto sending = transport->http1.request(std::move(request));
-  (void)co_await race_for(std::move(sending), lease.revoked());
+  (void)co_await race_for(transport->http1.request(std::move(request)), lease.revoked());
 }
 
 http::ClientRequest Forwarder::request_for(const RequestState& state, const Endpoint& endpoint,
@@ -288,9 +286,8 @@ Task<void> Forwarder::send_request(RequestState* state, EndpointPtr endpoint) {
   const bool safe = method == http::Method::get || method == http::Method::head ||
                     method == http::Method::options;
   const Duration timeout = std::exchange(request.timeout, Duration::zero());
-  auto call = timeouts_.wait(state->transport->http1.stream(std::move(request)), timeout,
+  const ResponseTimeouts::Response response = co_await timeouts_.wait(state->transport->http1.stream(std::move(request)), timeout,
                              safe ? endpoint : nullptr);
-  const ResponseTimeouts::Response response = co_await std::move(call);
   if (response) {
     state->responded = true;
     co_await relay(state, response->get());
@@ -358,9 +355,7 @@ Task<void> Forwarder::upload(RequestState* state, http::RequestStream* to) {
     }
     const bool last = chunk->empty();
     Task<Result<void>> sending = last ? to->finish() : to->write(std::move(*chunk));
-    auto limited =
-        within_seconds(*env_.clock, state->backend_settings().send_timeout, std::move(sending));
-    const Result<void> written = co_await std::move(limited);
+    const Result<void> written = co_await within_seconds(*env_.clock, state->backend_settings().send_timeout, std::move(sending));
     if (!written && written.error().code == Code::timeout && !state->responded) {
       co_return reject_backend_error(state, written.error());
     }
@@ -414,8 +409,7 @@ Task<void> Forwarder::relay(RequestState* state, http::ResponseStream* reply) {
                                    : response.length && *response.length <= kMaxBufferedBytes;
   const std::uint32_t read_timeout = state->backend_settings().read_timeout;
   if (bodiless || buffered) {
-    auto reading = within_seconds(*env_.clock, read_timeout, reply->read_all(kMaxBufferedBytes));
-    auto body = co_await std::move(reading);
+    auto body = co_await within_seconds(*env_.clock, read_timeout, reply->read_all(kMaxBufferedBytes));
     if (!body) {
       reject(state, 502, "The service sent an incomplete response.");
       co_return;
@@ -428,8 +422,7 @@ Task<void> Forwarder::relay(RequestState* state, http::ResponseStream* reply) {
   if (state->h2c) state->exchange->set_read_ahead(http::kH2cWindowBytes);
   Result<void> written = co_await state->exchange->start(std::move(response));
   while (written) {
-    auto reading = within_seconds(*env_.clock, read_timeout, reply->read());
-    auto chunk = co_await std::move(reading);
+    auto chunk = co_await within_seconds(*env_.clock, read_timeout, reply->read());
     if (!chunk) state->exchange->abort();
     if (!chunk || chunk->empty()) co_return;
     state->log_entry.bytes += chunk->size();

@@ -111,9 +111,8 @@ Task<void> ResponseTimeouts::run() {
 }
 
 Task<void> ResponseTimeouts::probe(CallPtr call) {
-  auto connecting = race_for(accepts_connections(env_.executor, call->probed),
+  const std::optional<bool> accepts = co_await race_for(accepts_connections(env_.executor, call->probed),
                              env_.clock->sleep_for(kConnectTimeout));
-  const std::optional<bool> accepts = co_await std::move(connecting);
   if (!call->entry) co_return;
   if (accepts.value_or(false)) {
     schedule_next_check(call);

@@ -63,8 +63,7 @@ Task<void> Forwarder::relay(const http::RawConnection* connection) {
   const ScopeExit log_connection([&] { log_.add(entry); });
   const WeightedBackend* backend = pick_backend(*found, *env_.random);
   if (found->refused || backend == nullptr) co_return;
-  Task<void> relaying = relay_to_pool(connection, found, backend->pool, &entry);
-  co_await std::move(relaying);
+  co_await relay_to_pool(connection, found, backend->pool, &entry);
 }
 
 Task<void> Forwarder::relay_to_pool(const http::RawConnection* connection, const Route* route,
@@ -76,9 +75,7 @@ Task<void> Forwarder::relay_to_pool(const http::RawConnection* connection, const
     tried.insert(endpoint->authority);
     entry->endpoint = endpoint->authority;
     const InFlight in_flight(*endpoint);
-    auto connecting =
-        with_timeout(*env_.clock, kConnectTimeout, "backend", dialer_.connect(endpoint->authority));
-    const auto backend = co_await std::move(connecting);
+    const auto backend = co_await with_timeout(*env_.clock, kConnectTimeout, "backend", dialer_.connect(endpoint->authority));
     if (!backend) {
       backends_.eject(*endpoint);
       continue;

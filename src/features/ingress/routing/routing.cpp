@@ -15,11 +15,10 @@ void find_match(const http::Request& request, RouteMatch& match, const Route** l
 
 Task<void> Routing::set_routes(std::vector<Route> routes, std::vector<GatewayListener> listeners,
                                HostOwners owners) {
-  auto build = [&routes, &listeners, &owners] {
+  router_ = co_await thread_.run([&routes, &listeners, &owners] {
     return std::make_shared<const Router>(std::move(routes), std::move(listeners),
                                           std::move(owners));
-  };
-  router_ = co_await thread_.run(build);
+  });
 }
 
 bool Routing::find_on_loop(const http::Request& request, RouteMatch& match, std::string& ns) const {

@@ -17,8 +17,7 @@ Task<void> SharedThread::run(std::string ns, std::function<void()> work) {
     }
   });
   while (turn != queue.begin()) co_await turn->wait();
-  Task<void> running = thread_.run(std::move(work));
-  co_await std::move(running);
+  co_await thread_.run(std::move(work));
 }
 
 }  // namespace skiff::ingress

@@ -233,8 +233,7 @@ Task<GatewayResults> GatewayController::evaluate(GatewayInputs inputs) {
   inputs.certificate_error = [this](const NamespacedName& key) { return certificate_errors_[key]; };
   inputs.ca_error = [this](const NamespacedName& key) { return ca_errors_[key]; };
   inputs.allocates_ports = true;
-  Task<GatewayPlan> planning = plan_gateways(std::move(inputs), WebPorts());
-  GatewayPlan plan = co_await std::move(planning);
+  GatewayPlan plan = co_await plan_gateways(std::move(inputs), WebPorts());
   co_return std::move(plan.results);
 }
 
@@ -258,8 +257,7 @@ Task<Result<void>> GatewayController::sync_gateway(Ptr<gatewayv1::Gateway> gatew
   std::vector<std::string> addresses = node_addresses_of(result);
   addresses.resize(std::min(addresses.size(), kMaxAddresses - (result.own_ports.empty() ? 0 : 1)));
   if (!result.own_ports.empty()) {
-    Task<Result<std::string>> syncing = services_.sync(gateway, &result, outcome);
-    const Result<std::string> address = co_await std::move(syncing);
+    const Result<std::string> address = co_await services_.sync(gateway, &result, outcome);
     if (address) {
       addresses.push_back(*address);
     } else {
@@ -298,19 +296,16 @@ Task<void> GatewayController::sync_listener_owners(const GatewayInputs* inputs,
     unsupported_.report(*set, unsupported_in_gateway(owner));
     GatewayResult result = found->second;
     apply_proxy_ports(result, nodes_.list());
-    auto storing = sets.store_status(set, listeners_status(owner, result, now()), outcome);
-    retry_if_failed(co_await std::move(storing), outcome);
+    retry_if_failed(co_await sets.store_status(set, listeners_status(owner, result, now()), outcome), outcome);
   }
   for (const auto& gateway : inputs->gateways) {
     co_await yield();
     const auto found = results->gateways.find(gateway->key());
     if (found == results->gateways.end() || found->second.own_ports.empty()) {
-      auto removing = services_.remove(gateway, outcome);
-      retry_if_failed(co_await std::move(removing), outcome);
+      retry_if_failed(co_await services_.remove(gateway, outcome), outcome);
     }
     if (found == results->gateways.end()) continue;
-    auto syncing = sync_gateway(gateway, found->second, outcome);
-    retry_if_failed(co_await std::move(syncing), outcome);
+    retry_if_failed(co_await sync_gateway(gateway, found->second, outcome), outcome);
   }
 }
 
@@ -329,8 +324,7 @@ Task<void> GatewayController::sync_routes(const GatewayInputs* inputs,
     const auto routes = writer(route->kind() == "GRPCRoute"  ? informers_.grpc_routes
                                : route->kind() == "TLSRoute" ? informers_.tls_routes
                                                              : informers_.http_routes);
-    auto storing = routes.store_status(route, route_status(*route, parents, now()), outcome);
-    retry_if_failed(co_await std::move(storing), outcome);
+    retry_if_failed(co_await routes.store_status(route, route_status(*route, parents, now()), outcome), outcome);
   }
 }
 
@@ -347,8 +341,7 @@ Task<void> GatewayController::sync_policies(const GatewayInputs* inputs,
     } else if (policy->status().ancestors().empty()) {
       continue;
     }
-    auto storing = policies.store_status(policy, policy_status(*policy, ancestors, now()), outcome);
-    retry_if_failed(co_await std::move(storing), outcome);
+    retry_if_failed(co_await policies.store_status(policy, policy_status(*policy, ancestors, now()), outcome), outcome);
   }
 }
 
@@ -370,13 +363,11 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
   const auto classes = writer(informers_.classes);
   for (const auto& object : oldest_first(informers_.classes)) {
     if (object->spec().controller_name() != kGatewayController) continue;
-    auto storing = classes.store_status(object, class_status(*object, now()), &outcome);
-    retry_if_failed(co_await std::move(storing), &outcome);
+    retry_if_failed(co_await classes.store_status(object, class_status(*object, now()), &outcome), &outcome);
   }
   co_await informers_.wait_for_optional_kinds(context_.env, context_.client);
   const GatewayInputs inputs = informers_.inputs();
-  Task<GatewayResults> evaluating = evaluate(inputs);
-  const GatewayResults results = co_await std::move(evaluating);
+  const GatewayResults results = co_await evaluate(inputs);
   co_await sync_listener_owners(&inputs, &results, &outcome);
   co_await sync_routes(&inputs, &results, &outcome);
   co_await sync_policies(&inputs, &results, &outcome);

@@ -163,8 +163,7 @@ Task<Result<std::string>> GatewayServices::sync(Ptr<gatewayv1::Gateway> gateway,
   if (service->spec().cluster_ip().empty()) {
     co_return Error{Code::invalid, "the Service " + service->name() + " has no cluster IP"};
   }
-  Task<Result<void>> syncing = sync_slices(service, result, outcome);
-  SKIFF_CO_CHECK(co_await std::move(syncing));
+  SKIFF_CO_CHECK(co_await sync_slices(service, result, outcome));
   co_return service->spec().cluster_ip();
 }
 

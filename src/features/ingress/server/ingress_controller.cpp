@@ -76,8 +76,7 @@ class IngressController final : public controllers::LoopController {
     const auto annotations = nginx::parse_annotations(*ingress);
     std::map<std::string, Ptr<corev1::Secret>> secrets;
     for (const std::string& name : annotations.secrets()) {
-      const NamespacedName key{ingress->ns(), name};
-      const auto secret = co_await secrets_.get(key);
+      const auto secret = co_await secrets_.get(NamespacedName{ingress->ns(), name});
       if (!secret && secret.error().code != Code::not_found) co_return secret.error();
       if (secret) secrets[name] = *secret;
       outcome->requeue_after = kSecretCheckPeriod;

@@ -222,8 +222,7 @@ Task<Result<int>> run_delete(Session* s) {
   const TimePoint deadline =
       timeout > Duration(0) ? s->env.clock->now() + timeout : TimePoint::max();
   for (const auto& [ref, uid] : pending) {
-    auto waiting = wait_for_deletion(s, ref, uid, deadline);
-    const Result<void> gone = co_await std::move(waiting);
+    const Result<void> gone = co_await wait_for_deletion(s, ref, uid, deadline);
     if (!gone) s->report_error(gone.error());
   }
   if (targets.empty()) std::printf("No resources found\n");

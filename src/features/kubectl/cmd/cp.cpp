@@ -68,11 +68,10 @@ Task<Result<int>> copy_to_pod(Session* s, std::string from, FileSpec to) {
 // Closes `fd` on the pool's thread, which unblocks the sender when extraction fails.
 Task<void> extract_in_pool(Env env, int fd, std::string source, fs::path target,
                            Result<void>* result) {
-  auto work = [&] {
+  co_await env.blocking->run([&] {
     *result = extract_archive(fd, source, target);
     ::close(fd);
-  };
-  co_await env.blocking->run(work);
+  });
 }
 
 Task<Result<int>> copy_from_pod(Session* s, FileSpec from, std::string to) {

@@ -145,9 +145,8 @@ Task<Result<std::unique_ptr<ChannelClient>>> connect_to_target(Session* s, Forwa
   SKIFF_CO_TRY(const std::uint16_t port,
                find_port(std::to_string(target.port), corev1::Pod(pod->root()), *service));
   const client::Ref stream = client::resources::kPods.at(pod->key()).sub("portforward");
-  auto opening = ChannelClient::open(s, client::path_of(stream) + "?ports=" + std::to_string(port),
+  co_return co_await ChannelClient::open(s, client::path_of(stream) + "?ports=" + std::to_string(port),
                                      "v4.channel.k8s.io");
-  co_return co_await std::move(opening);
 }
 
 }  // namespace
@@ -164,8 +163,7 @@ Task<Result<void>> forward_connection(Env env, client::ClusterAccess access, For
   Session session(env, std::move(access), Request());
   SKIFF_CO_TRY(const auto channels, co_await connect_to_target(&session, target));
   auto sending = send_data(channels.get(), &socket);
-  auto receiving = receive_data(channels.get(), &socket);
-  co_await race(std::move(sending), std::move(receiving));
+  co_await race(std::move(sending), receive_data(channels.get(), &socket));
   channels->close();
   co_return Result<void>();
 }

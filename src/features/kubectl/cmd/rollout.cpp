@@ -289,8 +289,7 @@ Task<Result<int>> run_rollout(Session* s) {
     if (!supported)
       co_return bad_request(std::string(r.plural) + " do not support rollout " + subcommand);
     s->ns = t.ref.ns;
-    NamedResource named{t.resource, t.ref.name};
-    SKIFF_CO_CHECK(co_await run_rollout_subcommand(s, std::move(named), subcommand));
+    SKIFF_CO_CHECK(co_await run_rollout_subcommand(s, NamedResource{t.resource, t.ref.name}, subcommand));
   }
   co_return 0;
 }

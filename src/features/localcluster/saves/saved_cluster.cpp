@@ -47,8 +47,7 @@ Result<T> with_database(const std::string& data_dir, std::vector<std::string> se
     store::SqliteOptions sqlite;
     sqlite.path = data_dir + "/state.db";
     sqlite.encryptor = encryption->encryptor();
-    Task<Result<T>> task = work(env, std::move(sqlite));
-    co_return co_await std::move(task);
+    co_return co_await work(env, std::move(sqlite));
   };
   run_standalone([&](Env env) { return store_result<T>(open(env), &out); });
   return out;

@@ -37,8 +37,7 @@ struct TimeoutFixture {
   }
 
   Task<void> request(Duration delay, Duration timeout, EndpointPtr probed, Outcome* outcome) {
-    auto waiting = timeouts.wait(backend(delay, outcome), timeout, probed);
-    Response response = co_await std::move(waiting);
+    Response response = co_await timeouts.wait(backend(delay, outcome), timeout, probed);
     co_await yield();  // throws if the timeout cancelled this task too
     outcome->response.emplace(std::move(response));
   }

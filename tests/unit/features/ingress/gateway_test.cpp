@@ -24,8 +24,7 @@ Ptr<T> gateway_object(const std::string& kind, const std::string& ns, const std:
 }
 
 Task<void> store_plan(GatewayInputs inputs, GatewayPlan* out) {
-  Task<GatewayPlan> planning = plan_gateways(std::move(inputs), WebPorts());
-  *out = co_await std::move(planning);
+  *out = co_await plan_gateways(std::move(inputs), WebPorts());
 }
 
 std::string reason_of(const Conditions& conditions, std::string_view type) {

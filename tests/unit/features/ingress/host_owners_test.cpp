@@ -63,12 +63,10 @@ struct Objects {
   }
 
   Task<void> plan() {
-    Task<GatewayPlan> planning = plan_gateways(inputs, WebPorts());
-    GatewayPlan all = co_await std::move(planning);
+    GatewayPlan all = co_await plan_gateways(inputs, WebPorts());
     for (const auto& one : ingresses)
       all.claims.push_back({one.object(), {one->ns(), ""}, claimed_hosts(*one)});
-    Task<HostAssignment> assigning = assign_hosts(all.claims, WebPorts());
-    const HostAssignment hosts = co_await std::move(assigning);
+    const HostAssignment hosts = co_await assign_hosts(all.claims, WebPorts());
     conflicts = hosts.conflicts.size();
     IngressPlan served = plan_ingresses(ingresses, hosts.owners);
     std::ranges::move(served.routes, std::back_inserter(all.routes));

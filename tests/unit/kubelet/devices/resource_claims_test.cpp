@@ -21,8 +21,7 @@ TEST_CASE("a DRA driver with a long socket path is monitored") {
   driver.versions.emplace_back("v1.DRAPlugin");
   const auto run = [&]() -> Task<void> {
     co_await manager.start();
-    auto adding = manager.add(driver);
-    const Result<void> added = co_await std::move(adding);
+    const Result<void> added = co_await manager.add(driver);
     CHECK(added.has_value());
     co_await manager.run();
   };

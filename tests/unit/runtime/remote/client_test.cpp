@@ -28,8 +28,7 @@ TEST_CASE("a CRI runtime that resets the connection is unreachable") {
   const runtime::remote::Client cri(env, path);
   Error error;
   const auto call = [&]() -> Task<void> {
-    auto calling = cri.call("RuntimeService/ExecSync", "");
-    const auto reply = co_await std::move(calling);
+    const auto reply = co_await cri.call("RuntimeService/ExecSync", "");
     if (!reply) error = reply.error();
   };
   TaskGroup group(io.get_executor());
