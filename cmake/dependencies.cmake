@@ -101,8 +101,6 @@ if(SKIFF_STATIC)
 endif()
 skiff_dependency(sqlite LIBS sqlite3)
 skiff_dependency(xxhash LIBS xxhash)
-# Link only the core from the static archive, because the shared library depends on libuv.
-find_library(SKIFF_LIB_raft NAMES libraft.a REQUIRED)
 skiff_dependency(raft LIBS raft)
 if(SKIFF_STATIC)
   skiff_dependency(archive LIBS archive lz4 zstd acl attr xml2 icui18n icuuc icudata lzma bz2 nettle z crypto)

@@ -8,6 +8,8 @@ template FMT_API auto dragonbox::to_decimal(double x) noexcept -> dragonbox::dec
 template FMT_API auto thousands_sep_impl(locale_ref) -> thousands_sep_result<char>;
 template FMT_API auto decimal_point_impl(locale_ref) -> char;
 template FMT_API void buffer<char>::append(const char*, const char*);
+#if FMT_VERSION < 120000
 template FMT_API void vformat_to(buffer<char>&, string_view, format_args, locale_ref);
+#endif
 }  // namespace detail
 FMT_END_NAMESPACE

@@ -2,6 +2,7 @@
 
 #include <boost/beast/http/basic_parser.hpp>
 #include <boost/beast/http/error.hpp>
+#include <boost/version.hpp>
 
 #include "skiff/base/text.hpp"
 
@@ -46,7 +47,16 @@ Rejection rejection_of(const ErrorCode& ec) {
   return {400, "malformed HTTP request: " + ec.message()};
 }
 
-class RequestMessage final : public beast::basic_parser<true> {
+// Trailers are dropped. Before Boost 1.90, they arrive in on_field_impl().
+template <bool IsRequest>
+class BeastParser : public beast::basic_parser<IsRequest> {
+#if BOOST_VERSION >= 109000
+  void on_trailer_field_impl(beast::field /*field*/, string_view /*name*/, string_view /*value*/,
+                             ErrorCode& /*ec*/) override {}
+#endif
+};
+
+class RequestMessage final : public BeastParser<true> {
  public:
   RequestMessage(const Limits& limits, const RequestParser::ShouldStream& should_stream)
       : limits_(limits), should_stream_(should_stream) {
@@ -145,7 +155,7 @@ class RequestMessage final : public beast::basic_parser<true> {
   bool header_complete_ = false;
 };
 
-class ResponseMessage final : public beast::basic_parser<false> {
+class ResponseMessage final : public BeastParser<false> {
  public:
   ResponseMessage(std::size_t max_header_bytes, bool no_body) {
     eager(true);

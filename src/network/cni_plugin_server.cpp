@@ -1,5 +1,6 @@
 // The node's side of the built-in network's CNI plugin.
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
