@@ -31,7 +31,7 @@ endif()
 # CMake's own unity files hold absolute paths, which would keep checkouts from sharing a ccache.
 function(skiff_add_unit target name)
   list(TRANSFORM ARGN REPLACE ".+" "#include \"\\0\"\n")
-  string(JOIN "" text ${ARGN})
+  string(JOIN "" text ${ARGN} "#ifdef SKIFF_END_OF_UNIT\nSKIFF_END_OF_UNIT\n#endif\n")  # tests/tidy/task_lifetimes.hpp
   set(path ${CMAKE_CURRENT_BINARY_DIR}/unity/${name}.cxx)
   file(CONFIGURE OUTPUT ${path} CONTENT "${text}")
   target_sources(${target} PRIVATE ${path})

@@ -194,7 +194,8 @@ Task<std::vector<IpAddress>> resolve_servers(Env env, std::vector<std::string> u
       out.push_back(*literal);
       continue;
     }
-    const Result<std::vector<std::string>> found = co_await lookups.run(url->host, kTimeout, [host = url->host] { return http::resolve_addresses(host); });
+    const Result<std::vector<std::string>> found = co_await lookups.run(
+        url->host, kTimeout, [host = url->host] { return http::resolve_addresses(host); });
     if (!found) continue;
     const auto first = static_cast<std::ptrdiff_t>(out.size());
     for (const std::string& one : *found) {

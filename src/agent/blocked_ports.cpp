@@ -59,7 +59,8 @@ Task<void> watch_blocked_ports(Env env, const process::ServerOptions* options,
     const firewall::NodeTraffic traffic{other_node_ips(nodes, options->node_name),
                                         ports_for_nodes(*options), false};
     Result<firewall::Report> report = firewall::Report();
-    if (!traffic.sources.empty()) report = co_await env.blocking->run([traffic] { return firewall::inspect_ports(traffic); });
+    if (!traffic.sources.empty())
+      report = co_await env.blocking->run([traffic] { return firewall::inspect_ports(traffic); });
     Duration pause = kPeriod;
     if (report) {
       if (!report->problem.empty() && report->problem != out->what) {

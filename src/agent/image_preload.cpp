@@ -53,7 +53,8 @@ Task<void> preload_images(Env env, runtime::ImageService* images, NodeProblems* 
   const auto is_present = [&](const api::Value& name) {
     return present.contains(name.as_string());
   };
-  const Archives archives = co_await env.blocking->run([directory] { return scan_archives(directory); });
+  const Archives archives =
+      co_await env.blocking->run([directory] { return scan_archives(directory); });
   if (images->store() == nullptr) {
     if (archives.versions.empty()) co_return;
     problems->add({"the image archives in " + directory + " cannot be imported through the CRI",

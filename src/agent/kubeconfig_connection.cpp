@@ -228,9 +228,11 @@ Task<Result<void>> KubeconfigConnection::request_certificate() {
     co_return Error{Code::unauthorized, "the node's certificate has expired"};
   }
   client::HttpClient requester(env_, valid ? access_ : *bootstrap_, "skiff-agent");
-  SKIFF_CO_TRY(const pki::KeyPair pair, co_await with_timeout(*env_.clock, kApprovalTimeout, "waiting for a certificate",
-                   request_client_certificate(env_, &requester, options_.node_name,
-                                              pki::PrivateKey::generate(*env_.random))));
+  SKIFF_CO_TRY(
+      const pki::KeyPair pair,
+      co_await with_timeout(*env_.clock, kApprovalTimeout, "waiting for a certificate",
+                            request_client_certificate(env_, &requester, options_.node_name,
+                                                       pki::PrivateKey::generate(*env_.random))));
   const http::TlsIdentity issued = membership::tls_identity(pair);
   SKIFF_CO_CHECK(http::check_identity(issued));
   access_.tls.identity = issued;
@@ -240,7 +242,9 @@ Task<Result<void>> KubeconfigConnection::request_certificate() {
 Task<Result<void>> KubeconfigConnection::find_cluster_dns() {
   constexpr Duration kTimeout = 5s;
   const client::Resource<api::corev1::Service> services(*client_);
-  const auto service = co_await with_timeout(*env_.clock, kTimeout, "waiting for a server", services.get(api::NamespacedName{"kube-system", "kube-dns"}));
+  const auto service =
+      co_await with_timeout(*env_.clock, kTimeout, "waiting for a server",
+                            services.get(api::NamespacedName{"kube-system", "kube-dns"}));
   if (!service && service.error().code != Code::not_found) co_return service.error();
   cluster_dns_ = service ? (*service)->spec().cluster_ip() : "";
   if (!netlink::IpAddress::parse(cluster_dns_)) cluster_dns_.clear();  // "None"
@@ -350,8 +354,9 @@ WallTime KubeconfigConnection::serving_certificate_due_at() const {
 
 Task<Result<void>> KubeconfigConnection::renew_serving_certificate() {
   if (!options_.rotate_server_certificates) co_return sign_serving_certificate();
-  SKIFF_CO_TRY(pki::KeyPair pair, co_await request_serving_certificate(env_, client_.get(), options_.node_name,
-                                                certified_addresses(options_)));
+  SKIFF_CO_TRY(pki::KeyPair pair,
+               co_await request_serving_certificate(env_, client_.get(), options_.node_name,
+                                                    certified_addresses(options_)));
   SKIFF_CO_CHECK(http::check_identity(membership::tls_identity(pair)));
   serving_ = std::move(pair);
   co_return pki::save_key_pair(options_.data_dir + "/pki", "kubelet", serving_);

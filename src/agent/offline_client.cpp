@@ -163,7 +163,8 @@ Task<void> OfflineClient::probe_server() {
 
 Task<Result<api::ObjectPtr>> OfflineClient::read_object(std::string key, Verb verb, Ref ref,
                                                         Task<Result<ObjectPtr>> request) {
-  const Result<ObjectPtr> result = co_await call(std::move(request), store_.find(key) ? Fallback::after_timeout : Fallback::none);
+  const Result<ObjectPtr> result = co_await call(
+      std::move(request), store_.find(key) ? Fallback::after_timeout : Fallback::none);
   if (result) {
     const CachedResponsePtr response = store_.find_or_add(key, verb, std::move(ref));
     ObjectPtr& cached =
@@ -216,7 +217,8 @@ Task<Result<client::List>> OfflineClient::list(Ref ref, api::ListOptions options
   Fallback fallback = cached ? Fallback::after_timeout : Fallback::none;
   // Once the cached list is in use, a slow link gets all the time it needs to replace it.
   if (cached && cached->served) fallback = Fallback::on_error;
-  const Result<client::List> result = co_await call(list_all_pages(ref, std::move(options)), fallback);
+  const Result<client::List> result =
+      co_await call(list_all_pages(ref, std::move(options)), fallback);
   if (!result) {
     if (!cached || !is_outage(result.error()) || !offline_) co_return result;
     cached->used = cached->served = true;
@@ -249,7 +251,8 @@ Task<Result<std::unique_ptr<client::WatchStream>>> OfflineClient::watch(Ref ref,
   // would not be recorded and other objects would be missing after a reboot.
   if (!cached && !store_.may_refuse_list(ref))
     co_return Error{Code::expired, "the list is not cached"};
-  SKIFF_CO_TRY(Stream stream, co_await call(server_.watch(std::move(ref), std::move(options)), Fallback::none));
+  SKIFF_CO_TRY(Stream stream,
+               co_await call(server_.watch(std::move(ref), std::move(options)), Fallback::none));
   if (!cached) co_return stream;
   co_return Stream(std::make_unique<RecordingWatch>(store_, cached, std::move(stream)));
 }
@@ -344,7 +347,8 @@ Task<void> OfflineClient::collect_garbage() {
         const api::Ptr<TokenRequest> request(response->objects.begin()->second);
         unused = !has_pod(request->spec().bound_object_ref().uid());
       } else {
-        co_await get(response->ref);  // removes an object that is deleted or no longer readable
+        // Only for its effect: it removes an object that is deleted or no longer readable.
+        (void)co_await get(response->ref);
       }
       if (unused) co_await store_.remove(response);
     }

@@ -54,7 +54,8 @@ Task<void> PodCidr::save(Ranges ranges) {
   if (load_saved() == ranges) co_return;
   const std::string file = file_;
   const std::string text = node_name_ + " " + ranges.to_string() + "\n";
-  const Result<void> written = co_await env_.blocking->run([file, text] { return files::write_private(file, text); });
+  const Result<void> written =
+      co_await env_.blocking->run([file, text] { return files::write_private(file, text); });
   if (!written) {
     log::warn("agent", "failed to save the pod CIDR", {{"error", written.error()}});
   }

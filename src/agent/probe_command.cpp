@@ -278,7 +278,8 @@ class Prober {
   Task<Result<void>> send_malformed_request() {
     constexpr std::string_view kStatusLine = "HTTP/";
     SKIFF_CO_TRY(tcp::socket socket, co_await connect());
-    const Result<std::string> reply = co_await exchange(&socket, "GET / HTTP/1.1\r\n\r\n", kStatusLine.size());
+    const Result<std::string> reply =
+        co_await exchange(&socket, "GET / HTTP/1.1\r\n\r\n", kStatusLine.size());
     if (probe_.kind == Probe::Kind::tls) co_return Result<void>();
     if (!reply) co_return reply.error();
     if (*reply != kStatusLine) co_return unavailable("the reply is not HTTP");

@@ -81,14 +81,15 @@ Task<Result<NodeIdentity>> ServerConnection::obtain_identity() {
     cluster_id = ca.fingerprint();
   } else {
     SKIFF_CO_TRY(options_.token, token_for_joining(options_));
-    SKIFF_CO_TRY(options_.token, co_await membership::resolve_join_token(env_, options_.servers, options_.token,
-                                                    membership::JoinRole::agent, &wait));
+    SKIFF_CO_TRY(options_.token,
+                 co_await membership::resolve_join_token(env_, options_.servers, options_.token,
+                                                         membership::JoinRole::agent, &wait));
     SKIFF_CO_TRY(const membership::JoinToken token, membership::JoinToken::parse(options_.token));
     cluster_id = token.cluster_id;
   }
   const Duration timeout = has_settings ? kServerTimeout : Duration(24h);
-  Result<api::Value> server_info = co_await with_timeout(clock_, timeout, "waiting for a server",
-                                servers_.handshake(std::move(cluster_id), &wait));
+  Result<api::Value> server_info = co_await with_timeout(
+      clock_, timeout, "waiting for a server", servers_.handshake(std::move(cluster_id), &wait));
   // rotate_certificates() renews the certificates once a server is reachable. A refusal may
   // come from anyone on the network, so it must not keep the node's pods from starting either.
   if (!server_info && has_settings) {

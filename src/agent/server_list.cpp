@@ -197,7 +197,8 @@ Task<void> ServerList::discover_servers(client::Client* client) {
   };
   client::ListOptions options;
   options.field_selector = "metadata.name=kubernetes";
-  co_await race(client::reflect(env_, client, kSlices.in("default"), options, &sink), adopt_all(this, &sink));
+  co_await race(client::reflect(env_, client, kSlices.in("default"), options, &sink),
+                adopt_all(this, &sink));
 }
 
 Task<void> ServerList::adopt_list(std::vector<std::string> listed) {
@@ -207,7 +208,8 @@ Task<void> ServerList::adopt_list(std::vector<std::string> listed) {
   list_changed_.notify_all();
   std::string text;
   for (const std::string& url : listed) text += url + "\n";
-  const Result<void> written = co_await env_.blocking->run([file = file_, text] { return files::write_private(file, text); });
+  const Result<void> written = co_await env_.blocking->run(
+      [file = file_, text] { return files::write_private(file, text); });
   if (!written) log::warn("agent", "failed to save the server list", {{"error", written.error()}});
   if (callbacks_.list_changed) callbacks_.list_changed();
 }

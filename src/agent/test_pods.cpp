@@ -197,7 +197,8 @@ Task<Result<std::string>> TestPods::start(runtime::Image image, TestPodInfo* inf
   SKIFF_CO_TRY(const std::string sandbox_id, co_await runtime_.run_sandbox(std::move(sandbox)));
   SKIFF_CO_CHECK(co_await attach(sandbox_id, info));
   if (options_.on_attached) co_await options_.on_attached(info);
-  SKIFF_CO_TRY(const std::string container_id, co_await runtime_.create_container(sandbox_id, test_container(image, options_)));
+  SKIFF_CO_TRY(const std::string container_id,
+               co_await runtime_.create_container(sandbox_id, test_container(image, options_)));
   SKIFF_CO_CHECK(co_await runtime_.start_container(container_id));
   ProbeRequest self;
   self.probes.push_back({Probe::Kind::tcp_echo, netlink::IpAddress::v4(0x7f000001), kEchoPort});
@@ -232,7 +233,9 @@ Task<Result<void>> TestPods::attach(std::string sandbox_id, TestPodInfo* info) {
 
 Task<Result<api::Value>> TestPods::run_probes(std::string container_id, ProbeRequest request) {
   std::vector<std::string> command{"/skiff", kProbeCommand, api::to_json(request.to_value())};
-  SKIFF_CO_TRY(const runtime::ExecResult result, co_await runtime_.exec_sync(container_id, std::move(command), request.timeout + kExecAllowance));
+  SKIFF_CO_TRY(const runtime::ExecResult result,
+               co_await runtime_.exec_sync(container_id, std::move(command),
+                                           request.timeout + kExecAllowance));
   if (result.exit_code == 0) co_return api::parse_json(result.out);
   co_return unavailable("a command in its container exited with code " +
                         std::to_string(result.exit_code) + ": " + std::string(trim(result.err)));

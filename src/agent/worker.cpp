@@ -319,7 +319,8 @@ Task<void> Worker::kill_pods() {
 
 Task<void> Worker::kill_pods_on_host_shutdown() {
   if (!kubelet_) co_return;
-  const bool shutting_down = co_await env_.blocking->run([] { return process::host_shutting_down(); });
+  const bool shutting_down =
+      co_await env_.blocking->run([] { return process::host_shutting_down(); });
   if (shutting_down) co_await kubelet_->kill_pods();
 }
 

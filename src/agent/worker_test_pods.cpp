@@ -46,8 +46,9 @@ Task<Result<void>> check_pod_prerequisites(Env env, client::Client* client,
     return check_writable(kubelet->log_dir);
   };
   SKIFF_CO_CHECK(co_await env.blocking->run(std::move(write)));
-  const auto node = co_await with_timeout(*env.clock, kApiTimeout, "waiting",
-                              client->get(client::resources::kNodes.at("", kubelet->node_name)));
+  const auto node =
+      co_await with_timeout(*env.clock, kApiTimeout, "waiting",
+                            client->get(client::resources::kNodes.at("", kubelet->node_name)));
   if (!node) co_return annotate(node.error(), "failed to read its Node from the API server");
   co_return Result<void>();
 }
@@ -82,7 +83,7 @@ Task<Result<api::ObjectPtr>> create_owned_by_node(client::Client* client, api::V
 
 Task<void> create_test_mirror(Env env, client::Client* client, api::Value pod) {
   const auto created = co_await with_timeout(*env.clock, kTestObjectTimeout, "waiting",
-                               create_owned_by_node(client, std::move(pod)));
+                                             create_owned_by_node(client, std::move(pod)));
   if (!created)
     log::warn("agent", "failed to add a test pod to the API", {{"error", created.error()}});
 }
@@ -92,7 +93,8 @@ Task<void> delete_test_mirror(Env env, client::Client* client, std::string id) {
   at_once.grace_period_seconds = 0;
   (void)co_await with_timeout(
       *env.clock, kTestObjectTimeout, "waiting",
-      client->remove(client::resources::kPods.at(kTestPodNamespace, test_pod_name(id)), at_once));  // the kubelet deletes stale mirror pods
+      client->remove(client::resources::kPods.at(kTestPodNamespace, test_pod_name(id)),
+                     at_once));  // the kubelet deletes stale mirror pods
 }
 
 netlink::IpAddress first_address(netlink::Prefix range) {

@@ -198,8 +198,9 @@ Task<RegexVerdict> check_regex_offloading(std::string pattern, RegexUse use) {
   }
   RegexVerdict result{false, kMaxRegexCost};  // if the step reaches a limit
   if (co_await run_offloading("skiff:patterns", [&] {
-    return offload([&] { result = compile_and_check(pattern, use); });
-  })) verdict_cache().add(pattern, use, result, 0);
+        return offload([&] { result = compile_and_check(pattern, use); });
+      }))
+    verdict_cache().add(pattern, use, result, 0);
   co_return result;
 }
 

@@ -7,6 +7,12 @@
 // once.
 extern template class std::basic_string<char>;
 
+// libstdc++ 12's stable_sort calls a deprecated function in this header, which Clang reports.
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wdeprecated-declarations"
+#include <memory>
+#pragma GCC diagnostic pop
+
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -36,7 +42,6 @@ extern template class std::basic_string<char>;
 #include <functional>
 #include <list>
 #include <map>
-#include <memory>
 #include <mutex>
 #include <optional>
 #include <set>

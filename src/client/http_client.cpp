@@ -258,7 +258,8 @@ struct HttpClient::State {
     }
     http::ClientRequest completed = complete(std::move(request));
     const TimePoint began = env.clock->now();
-    Result<http::ClientResponse> sent = co_await ServerSession::run(session, http.request(std::move(completed)));
+    Result<http::ClientResponse> sent =
+        co_await ServerSession::run(session, http.request(std::move(completed)));
     count(method, sent ? sent->status : 0);
     observe(method, began);
     SKIFF_CO_TRY(http::ClientResponse response, std::move(sent));
@@ -359,7 +360,7 @@ Task<Result<ObjectPtr>> HttpClient::remove(Ref ref, DeleteOptions options) {
   // Without a name, the path is that of the whole collection.
   if (ref.name.empty()) co_return bad_request("resource name may not be empty");
   co_return co_await state_->call_for_object(http::Method::delete_, path_of(ref), body_of(options),
-                                      "application/json");
+                                             "application/json");
 }
 
 namespace {

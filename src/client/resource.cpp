@@ -37,7 +37,8 @@ Task<Result<ObjectPtr>> record_write(Task<Result<ObjectPtr>> request, const Info
 Task<Result<void>> store_status(Client& client, const Informer& cache, ObjectPtr object,
                                 Value status, Outcome* outcome) {
   if (status == api::commonv1::Object(object->root()).status().json()) co_return Result<void>();
-  const Result<ObjectPtr> written = co_await update_status(client, cache.ref(), object->root(), std::move(status));
+  const Result<ObjectPtr> written =
+      co_await update_status(client, cache.ref(), object->root(), std::move(status));
   if (written) outcome->wrote(cache, **written);
   if (!written && written.error().code != Code::not_found) co_return written.error();
   co_return Result<void>();
@@ -45,7 +46,8 @@ Task<Result<void>> store_status(Client& client, const Informer& cache, ObjectPtr
 
 Task<Result<void>> store_finalizer(Client& client, const Informer& cache, ObjectPtr object,
                                    std::string finalizer, bool present, Outcome* outcome) {
-  const Result<ObjectPtr> written = co_await set_finalizer(client, cache.ref(), object, std::move(finalizer), present);
+  const Result<ObjectPtr> written =
+      co_await set_finalizer(client, cache.ref(), object, std::move(finalizer), present);
   if (!written) {
     if (present || written.error().code != Code::not_found) co_return written.error();
   } else if (*written != object) {
@@ -58,7 +60,8 @@ Task<Result<void>> remove(Client& client, const Informer& cache, ObjectPtr objec
                           DeleteOptions options, Outcome* outcome) {
   if (options.propagation_policy.empty()) options.propagation_policy = "Background";
   options.uid = object->uid();
-  const Result<ObjectPtr> removed = co_await client.remove(cache.ref().at(object->key()), std::move(options));
+  const Result<ObjectPtr> removed =
+      co_await client.remove(cache.ref().at(object->key()), std::move(options));
   if (removed) outcome->removed(cache, *object);
   if (!removed && removed.error().code != Code::not_found) co_return removed.error();
   co_return Result<void>();

@@ -99,7 +99,9 @@ Task<Result<void>> encryption(Env env, AdminArguments arguments) {
   SKIFF_CO_TRY(const auto client, co_await cli::make_member_client(env, arguments.cluster));
   const bool reads = verb == "status";
   const std::string path = reads ? "/skiff/v1/encryption" : "/skiff/v1/encryption/" + verb;
-  SKIFF_CO_TRY(const api::Value status, co_await cli::send_request(client.get(), reads ? http::Method::get : http::Method::post, path));
+  SKIFF_CO_TRY(const api::Value status,
+               co_await cli::send_request(client.get(),
+                                          reads ? http::Method::get : http::Method::post, path));
   if (arguments.output.json()) {
     cli::print_json(status);
   } else {
@@ -129,8 +131,10 @@ Task<Result<void>> upgrade(Env env, AdminArguments arguments) {
   SKIFF_CO_CHECK(arguments.output.check(arguments.positional[0], "status"));
   SKIFF_CO_TRY(const auto client, co_await cli::make_member_client(env, arguments.cluster));
   const bool finalize = arguments.positional[0] == "finalize";
-  SKIFF_CO_TRY(const api::Value status, co_await cli::send_request(client.get(), finalize ? http::Method::post : http::Method::get,
-                        finalize ? "/skiff/v1/upgrade/finalize" : "/skiff/v1/upgrade"));
+  SKIFF_CO_TRY(
+      const api::Value status,
+      co_await cli::send_request(client.get(), finalize ? http::Method::post : http::Method::get,
+                                 finalize ? "/skiff/v1/upgrade/finalize" : "/skiff/v1/upgrade"));
   if (arguments.output.json()) {
     cli::print_json(status);
   } else {

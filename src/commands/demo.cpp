@@ -119,7 +119,9 @@ class Demo final : public http::Handler {
 
   Task<http::Response> handle_tool(http::Request request) {
     if (request.path == "/dns") {
-      co_return http::Response::text(200, co_await env_.blocking->run([name = std::string(request.query.get("name"))] { return resolve_host(name); }));
+      co_return http::Response::text(
+          200, co_await env_.blocking->run(
+                   [name = std::string(request.query.get("name"))] { return resolve_host(name); }));
     }
     if (request.path == "/get") {
       http::ClientRequest get;

@@ -328,7 +328,8 @@ Task<Result<api::Value>> run_prune(Env env, Arguments args) {
   } else {
     // Only a running node knows which images its containers use.
     const NodeCall list{http::Method::get, "", {}};
-    SKIFF_CO_TRY(const auto images, co_await call_local_kubelet(env, args, list.method, list.path, list.query));
+    SKIFF_CO_TRY(const auto images,
+                 co_await call_local_kubelet(env, args, list.method, list.path, list.query));
     if (!images) co_return unavailable("failed to prune images: the node is not running");
     SKIFF_CO_TRY(result, co_await prune_images({std::bind_front(call_own_node, env, args)}, scope));
   }

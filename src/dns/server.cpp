@@ -290,7 +290,8 @@ Task<void> Server::State::watch_addresses() {
     co_await (*monitor)->next();
     co_await env.clock->sleep_for(1s);
     for (const netlink::IpAddress& address : options.addresses) {
-      const Result<bool> added = co_await env.blocking->run([address] { return assign_address(address); });
+      const Result<bool> added =
+          co_await env.blocking->run([address] { return assign_address(address); });
       if (!added) {
         log::warn("dns", "failed to restore the DNS server's address", {{"error", added.error()}});
       } else if (*added) {
@@ -486,7 +487,8 @@ Task<void> Server::State::answer_queries(asio::ip::tcp::socket* socket, Shares::
       reply = encode(answer);
     }
     if (reply.empty()) break;
-    const auto written = co_await race_for(write_framed(socket, std::move(reply)), env.clock->sleep_for(kIdleTimeout));
+    const auto written = co_await race_for(write_framed(socket, std::move(reply)),
+                                           env.clock->sleep_for(kIdleTimeout));
     if (!written || !*written) break;
   }
 }

@@ -115,9 +115,11 @@ Task<void> Upstream::reload_resolv_conf() {
 
 Task<Result<Message>> Upstream::query_server(Nameserver server, std::string packet, QueryKey key,
                                              std::uint16_t id) {
-  Result<Message> answer = co_await with_timeout(*env_.clock, kTimeout, "DNS", query_udp(env_.executor, server, packet, key, id));
+  Result<Message> answer = co_await with_timeout(*env_.clock, kTimeout, "DNS",
+                                                 query_udp(env_.executor, server, packet, key, id));
   if (!answer || !answer->truncated) co_return answer;
-  Result<Message> complete = co_await with_timeout(*env_.clock, kTimeout, "DNS", query_tcp(env_.executor, server, packet, key, id));
+  Result<Message> complete = co_await with_timeout(
+      *env_.clock, kTimeout, "DNS", query_tcp(env_.executor, server, packet, key, id));
   co_return complete ? std::move(complete) : std::move(answer);  // else the truncated response
 }
 

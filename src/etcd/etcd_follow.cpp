@@ -68,7 +68,8 @@ Task<Result<void>> EtcdLog::check_timeline() {
   if (!newest_) co_return Result<void>();
   const store::Record seen = *newest_;
   const std::string key = seen.erase ? codec_.keys.newest : codec_.keys.object(seen.item->key);
-  SKIFF_CO_TRY(const auto response, co_await gateway_.range(RangeRequest{key, "", next_revision_ - 1, 1, false}));
+  SKIFF_CO_TRY(const auto response,
+               co_await gateway_.range(RangeRequest{key, "", next_revision_ - 1, 1, false}));
   if (!response.kvs.empty() && response.kvs[0].modified == seen.item->modified) {
     const KeyValue& found = response.kvs[0];
     const Result<store::Record> stored =
@@ -148,7 +149,8 @@ Task<Error> EtcdLog::watch_once() {
                               ? std::min(options_.health_interval, options_.request_timeout)
                               : options_.health_interval;
     // After a failover, a watch on the previous member may never deliver again.
-    const auto read = co_await race_for((*lines)->next(idle), gateway_.wait_for_endpoint_change(watched_endpoint_));
+    const auto read = co_await race_for((*lines)->next(idle),
+                                        gateway_.wait_for_endpoint_change(watched_endpoint_));
     if (!read) co_return unavailable("the watch moves to another member");
     const Result<std::string>& line = *read;
     if (!line && line.error().code == Code::timeout) {

@@ -123,8 +123,7 @@ Task<Result<std::string>> LineReader::next(Duration idle) {
     if (buffer_.size() > kMaxResponseBytes) {
       co_return Error{Code::too_large, "etcd's response is malformed: unterminated message"};
     }
-    const auto filled =
-        co_await with_timeout(clock_, idle, std::string("etcd's watch"), fill());
+    const auto filled = co_await with_timeout(clock_, idle, std::string("etcd's watch"), fill());
     if (!filled && !ended_ && buffer_.size() == searched_) co_return filled.error();
   }
 }

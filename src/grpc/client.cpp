@@ -173,7 +173,8 @@ Task<Result<std::string>> unary_response(ClientCall* call) {
 Task<Result<std::string>> call_once(Env env, std::string socket, std::string method,
                                     std::string request, Duration timeout,
                                     std::size_t max_response) {
-  SKIFF_CO_TRY(const auto call, co_await begin(env, std::move(socket), std::move(method), std::move(request), timeout));
+  SKIFF_CO_TRY(const auto call, co_await begin(env, std::move(socket), std::move(method),
+                                               std::move(request), timeout));
   call->set_max_response(max_response);
   co_return co_await unary_response(call.get());
 }
@@ -210,7 +211,8 @@ Task<Result<std::string>> call_over_tcp(asio::ip::tcp::socket socket, CallHeader
 
 Task<Result<std::unique_ptr<Stream>>> open_stream(Env env, std::string socket, std::string method,
                                                   std::string request) {
-  SKIFF_CO_TRY(auto call, co_await begin(env, std::move(socket), std::move(method), std::move(request), Duration::zero()));
+  SKIFF_CO_TRY(auto call, co_await begin(env, std::move(socket), std::move(method),
+                                         std::move(request), Duration::zero()));
   co_return std::unique_ptr<Stream>(std::move(call));
 }
 

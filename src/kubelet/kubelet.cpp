@@ -275,7 +275,8 @@ class Kubelet::Impl {
   }
 
   Task<Result<void>> forget_terminal_state(std::string uid) {
-    co_return co_await env_.blocking->run([&root = options_.root_dir, &uid] { return remove_terminal_state(root, uid); });
+    co_return co_await env_.blocking->run(
+        [&root = options_.root_dir, &uid] { return remove_terminal_state(root, uid); });
   }
 
   // Unprepares the ResourceClaims of an orphaned pod, retrying until that succeeds.
@@ -376,7 +377,8 @@ class Kubelet::Impl {
       log::warn("kubelet", "waiting for the pod network",
                 {{"reason", network_->not_ready_reason()}});
       co_await node_.report();
-      co_await network_->wait_ready();
+      const Result<void> ready = co_await network_->wait_ready();
+      SKIFF_ENSURE(ready, "waiting for the pod network without a timeout failed");
     }
     if (shutting_down_) co_return;
     node_.set_ready(true, "");
@@ -440,7 +442,8 @@ class Kubelet::Impl {
 
   Task<std::set<std::string>> pods_with_leftovers() {
     const std::vector<std::string> with_volumes = co_await volumes_.pods_with_directories();
-    std::set<std::string> uids = co_await env_.blocking->run([&root = options_.root_dir] { return pods_with_terminal_state(root); });
+    std::set<std::string> uids = co_await env_.blocking->run(
+        [&root = options_.root_dir] { return pods_with_terminal_state(root); });
     uids.insert(with_volumes.begin(), with_volumes.end());
     for (const runtime::SandboxStatus& s : runtime_.list_sandboxes()) uids.insert(s.config.uid);
     co_return uids;

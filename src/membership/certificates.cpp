@@ -199,7 +199,8 @@ Task<void> rotate_identity(Env env, process::ServerOptions options, std::string 
   for (;;) {
     co_await env.clock->sleep_until_wall(renew_at);
     const WallTime now = env.clock->wall();
-    const Result<Identity> fresh = co_await env.blocking->run([&] { return load_or_create_identity(env, options, service_ip); });
+    const Result<Identity> fresh = co_await env.blocking->run(
+        [&] { return load_or_create_identity(env, options, service_ip); });
     if (!fresh || fresh->renew_at <= now) {
       const std::string reason =
           fresh ? "the CA certificate is about to expire" : fresh.error().message;

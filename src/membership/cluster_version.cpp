@@ -75,7 +75,8 @@ Task<Result<void>> adopt_cluster_version(Clock* clock, store::Store* store,
                                          ClusterMembership* membership) {
   SKIFF_CO_TRY(const store::Page first, store->range(store::Range(), 1));
   while (first.items.empty()) {
-    const Result<void> raised = co_await raise_cluster_version(store, ClusterVersions::supported().newest);
+    const Result<void> raised =
+        co_await raise_cluster_version(store, ClusterVersions::supported().newest);
     if (raised) break;
     // The first server of a Raft cluster may not have elected itself yet.
     if (store->leader_role() != store::LeaderRole::none) co_return raised;
@@ -124,7 +125,8 @@ Task<Result<std::vector<MemberVersion>>> list_member_versions(http::Client* peer
     MemberVersion member{MemberVersion::Role::server, server["name"].as_string(),
                          server["version"].as_string(), ClusterVersions::supported()};
     if (!server["self"].as_bool()) {
-      member.supported = co_await request_versions(peers, member.name, server["address"].as_string());
+      member.supported =
+          co_await request_versions(peers, member.name, server["address"].as_string());
     }
     members.push_back(std::move(member));
   }

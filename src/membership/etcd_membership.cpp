@@ -64,7 +64,8 @@ Task<Result<void>> EtcdMembership::prepare() {
   }
   std::vector<std::string> servers(1, options_.server);
   process::JoinWait wait(options_.data_dir);
-  SKIFF_CO_TRY(options_.token, co_await resolve_join_token(env_, std::move(servers), options_.token, JoinRole::server, &wait));
+  SKIFF_CO_TRY(options_.token, co_await resolve_join_token(env_, std::move(servers), options_.token,
+                                                           JoinRole::server, &wait));
   SKIFF_CO_TRY(const JoinToken token, JoinToken::parse(options_.token));
   bool same = token.cluster_id == cluster;
   if (!same && !cluster.empty()) {  // the CA may have been rotated
@@ -128,7 +129,8 @@ Task<void> EtcdMembership::reconcile_endpoints() {
           std::make_shared<LeadershipTerm>(registry_->store(), election_.get());
       const auto all = co_await election_->candidates();
       if (all) {
-        co_await endpoints.sync(addresses_of(*all), advertised_by(*all), term);
+        // A failed write is repeated in the next period.
+        (void)co_await endpoints.sync(addresses_of(*all), advertised_by(*all), term);
       }
       co_await env_.clock->sleep_for(ApiServerEndpoints::kSyncPeriod);
     }

@@ -310,7 +310,8 @@ Task<Result<void>> join_cluster(Env env, process::ServerOptions options, std::st
   request.body = api::to_json(body);
   SKIFF_CO_TRY(const api::Value response,
                co_await send_join_request(env, &client, std::move(request)));
-  co_return co_await env.blocking->run([&] { return save_keys(options, response, token, *encryption); });
+  co_return co_await env.blocking->run(
+      [&] { return save_keys(options, response, token, *encryption); });
 }
 
 }  // namespace skiff::membership

@@ -127,7 +127,8 @@ Task<Result<void>> KeyRotation::update(Change change) {
     KeyRecord record = stored;
     SKIFF_CO_CHECK(change(record));
     if (record == stored) co_return Result<void>();
-    const Result<void> committed = co_await commit_key_record(&store_, record.to_json(), stored.revision);
+    const Result<void> committed =
+        co_await commit_key_record(&store_, record.to_json(), stored.revision);
     if (committed || committed.error().code != Code::conflict) co_return committed;
     co_await env_.clock->sleep_for(kPageDelay);  // the other write may not be visible yet
   }
@@ -264,7 +265,8 @@ void KeyRotation::report(KeyRecord& record, const pki::EncryptionKeys& keys) con
 Task<Result<KeyRotation::Progress>> KeyRotation::follow() {
   const auto lock = co_await root_keys_mutex_.lock();
   if (!reported_) {
-    SKIFF_CO_CHECK(co_await update([this](KeyRecord& r) { return propose(r, encryption_.root_keys()); }));
+    SKIFF_CO_CHECK(
+        co_await update([this](KeyRecord& r) { return propose(r, encryption_.root_keys()); }));
     reported_ = true;
   }
   SKIFF_CO_TRY(const KeyRecord seen, KeyRecord::read(store_));
@@ -289,7 +291,10 @@ Task<Result<KeyRotation::Progress>> KeyRotation::follow() {
 
 // Also adds them to the keys in memory: the store may be waiting for one.
 Task<Result<pki::EncryptionKeys>> KeyRotation::read_root_keys() {
-  SKIFF_CO_TRY(pki::EncryptionKeys keys, co_await reads_.run("read the root keys", 1min, [encryption = encryption_] { return encryption.read_root_keys(); }));
+  SKIFF_CO_TRY(pki::EncryptionKeys keys,
+               co_await reads_.run("read the root keys", 1min, [encryption = encryption_] {
+                 return encryption.read_root_keys();
+               }));
   encryption_.set_root_keys(keys.with(encryption_.root_keys()));
   co_return keys;
 }

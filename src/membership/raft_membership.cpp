@@ -164,7 +164,8 @@ Task<Result<void>> RaftMembership::prepare() {
   }
   std::vector<std::string> servers(1, options_.server);
   process::JoinWait wait(options_.data_dir);
-  SKIFF_CO_TRY(options_.token, co_await resolve_join_token(env_, std::move(servers), options_.token, JoinRole::server, &wait));
+  SKIFF_CO_TRY(options_.token, co_await resolve_join_token(env_, std::move(servers), options_.token,
+                                                           JoinRole::server, &wait));
   // Persist the ID before joining, so that a retry after a lost response uses the same ID.
   SKIFF_CO_CHECK(me_.write(options_.data_dir));
   const Result<void> joined = co_await join_cluster(env_, options_, std::to_string(me_.id));
@@ -436,8 +437,10 @@ Task<Result<void>> RaftMembership::admit(ServerRecord record) {
   SKIFF_CO_CHECK(co_await store.barrier());
   SKIFF_CO_CHECK(check_joining_server(record));
   const auto existing = store.get(std::string(kServerRecords) + record.name);
-  SKIFF_CO_TRY(const store::Revision claimed, co_await write_record(record, existing ? (*existing)->modified : 0));
-  const Result<void> added = co_await log_->add(raft::Server{id, record.address, raft::Role::standby});
+  SKIFF_CO_TRY(const store::Revision claimed,
+               co_await write_record(record, existing ? (*existing)->modified : 0));
+  const Result<void> added =
+      co_await log_->add(raft::Server{id, record.address, raft::Role::standby});
   if (!added) co_return with_retry_cause(added.error());
   // Until now, another joining server of this name could take the record for a leftover and replace
   // it. Writing it again makes exactly one of the two fail.

@@ -50,7 +50,8 @@ DerivedToken derive_token(const std::string& key, const std::string& cluster_id,
 }
 
 Task<std::string> derive_cluster_key(Env env, std::string secret, std::string salt) {
-  co_return co_await env.blocking->run([&] { return pki::derive_key(secret, "skiff join " + salt); });
+  co_return co_await env.blocking->run(
+      [&] { return pki::derive_key(secret, "skiff join " + salt); });
 }
 
 client::Ref shared_token_ref(JoinRole role) {
@@ -140,7 +141,8 @@ std::optional<SharedToken> parse_shared_token(std::string_view text) {
 Task<Result<std::string>> verify_proofs(Env env, std::string server, SharedToken token,
                                         JoinRole role) {
   const std::string context = "cannot join at " + server;
-  SKIFF_CO_TRY(const api::Value proofs, co_await request_unverified(env, server, SharedTokens::kPath));
+  SKIFF_CO_TRY(const api::Value proofs,
+               co_await request_unverified(env, server, SharedTokens::kPath));
   std::string ca_pem = proofs["ca"].as_string();
   if (!token.cluster_id.empty()) {
     // After a CA rotation, the proofs are for a newer CA than the token's.
@@ -152,7 +154,8 @@ Task<Result<std::string>> verify_proofs(Env env, std::string server, SharedToken
   for (const JoinRole offered : {role, other_role(role)}) {
     const api::Value offer = proofs[shared_token_id(offered)];
     if (!offer.is_object()) continue;
-    const std::string key = co_await derive_cluster_key(env, token.secret, offer["salt"].as_string());
+    const std::string key =
+        co_await derive_cluster_key(env, token.secret, offer["salt"].as_string());
     const DerivedToken derived = derive_token(key, ca->fingerprint(), offered);
     if (!pki::constant_time_equal(derived.proof, offer["proof"].as_string())) continue;
     if (offered == JoinRole::server || role == JoinRole::agent) co_return derived.token.to_string();
@@ -175,7 +178,8 @@ Task<Result<std::string>> resolve_join_token(Env env, std::vector<std::string> s
   const std::optional<SharedToken> shared = parse_shared_token(token);
   if (!shared) co_return token;
   for (std::size_t attempt = 0;; ++attempt) {
-    Result<std::string> resolved = co_await verify_proofs(env, servers[attempt % servers.size()], *shared, role);
+    Result<std::string> resolved =
+        co_await verify_proofs(env, servers[attempt % servers.size()], *shared, role);
     const Code code = resolved ? Code::internal : resolved.error().code;
     if (code != Code::unavailable && code != Code::timeout && code != Code::too_many_requests) {
       co_return resolved;

@@ -182,12 +182,11 @@ Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange)
   tunneled->changed.notify_all();
   const ScopeExit unregister([&] { tunneled->idle_connections.remove(&idle); });
   // The node sends nothing unsolicited, so a completed read means that it disconnected.
-  auto wait_for_close = [](http::ByteStream* bytes) -> Task<void> { co_await bytes->read(); };
+  auto wait_for_close = [](http::ByteStream* bytes) -> Task<void> { (void)co_await bytes->read(); };
   auto taken = [](IdleConnection* s, TunneledNode* at) -> Task<void> {
     while (!s->client && !at->removed) co_await s->taken.wait();
   };
-  auto closing = wait_for_close(*stream);
-  co_await race(std::move(closing), taken(&idle, tunneled.get()));
+  co_await race(wait_for_close(*stream), taken(&idle, tunneled.get()));
   if (!idle.client) co_return;
   http::Buffers destination;
   destination.emplace_back(idle.client->listener->target + "\n");
@@ -251,8 +250,7 @@ Task<void> TunnelServer::remove_when_unused(std::shared_ptr<Listener> listener) 
   for (;;) {
     while (listener->connections > 0) co_await listener->changed.wait();
     if (listener->expected == 0 || env_.clock->now() >= listener->expected_until) break;
-    auto connected = all_connected(listener.get());
-    co_await race(std::move(connected), env_.clock->sleep_until(listener->expected_until));
+    co_await race(all_connected(listener.get()), env_.clock->sleep_until(listener->expected_until));
   }
   listeners_.erase({listener->node, listener->target});
 }
@@ -272,8 +270,7 @@ Task<void> TunnelServer::assign_idle_connection(std::unique_ptr<Connection> conn
       log::warn("membership", "no tunnel connection is available for the node", {{"node", node}});
       co_return;
     }
-    auto available = wait_for_idle(tunneled.get());
-    co_await race(std::move(available), env_.clock->sleep_until(deadline));
+    co_await race(wait_for_idle(tunneled.get()), env_.clock->sleep_until(deadline));
   }
   IdleConnection* idle = tunneled->idle_connections.front();
   tunneled->idle_connections.pop_front();

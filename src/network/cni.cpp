@@ -168,7 +168,8 @@ struct CniNetwork::State {
   Task<Result<void>> detach(std::string id) {
     const OperationGuard operation(busy, id);
     if (!operation.acquired()) co_return busy_error(id);
-    const Result<void> done = co_await threads.run([this, id] { return PluginChain(options, id).remove(); });
+    const Result<void> done =
+        co_await threads.run([this, id] { return PluginChain(options, id).remove(); });
     if (done) {
       stale.erase(id);
     } else if (stale.insert(id).second) {
@@ -183,7 +184,7 @@ struct CniNetwork::State {
     for (;;) {
       while (stale.empty()) co_await stale_added.wait();
       const std::set<std::string> ids = stale;
-      for (const std::string& id : ids) co_await detach(id);
+      for (const std::string& id : ids) (void)co_await detach(id);  // stays stale on failure
       co_await env.clock->sleep_for(kCniRetryDelay);
     }
   }
@@ -202,7 +203,8 @@ CniNetwork::CniNetwork(Env env, CniOptions options)
 CniNetwork::~CniNetwork() = default;
 
 Task<void> CniNetwork::open(std::set<std::string> live) {
-  const std::vector<std::string> ids = co_await state_->threads.run([this] { return list_sorted(state_->options.state_dir); });
+  const std::vector<std::string> ids =
+      co_await state_->threads.run([this] { return list_sorted(state_->options.state_dir); });
   for (const std::string& id : ids) {
     const bool is_temporary = id.find('.') != std::string::npos;
     if (!is_temporary && !live.contains(id)) state_->stale.insert(id);
@@ -213,9 +215,10 @@ Task<void> CniNetwork::open(std::set<std::string> live) {
 void CniNetwork::start(TaskGroup& group) { group.spawn("abandoned sandboxes", state_->sweep()); }
 
 Task<bool> CniNetwork::has_record(std::string sandbox_id) {
-  co_return co_await state_->env.blocking->run([path = state_->options.state_dir + "/" + sandbox_id] {
-    return ::access(path.c_str(), F_OK) == 0;
-  });
+  co_return co_await state_->env.blocking->run(
+      [path = state_->options.state_dir + "/" + sandbox_id] {
+        return ::access(path.c_str(), F_OK) == 0;
+      });
 }
 
 bool CniNetwork::ready() const noexcept { return state_->failure.empty(); }

@@ -123,7 +123,7 @@ Result<void> ExtensibleNetwork::State::listen() {
 // If the installation fails, pods are still attached directly: the pod that asked for it may only
 // be reading the directory.
 Task<void> ExtensibleNetwork::State::activate(std::set<std::string> live) {
-  co_await install();
+  (void)co_await install();  // logs its failure, and is retried
   auto created = std::make_unique<CniNetwork>(env, options.cni);
   co_await created->open(std::move(live));
   plugins = std::move(created);
@@ -139,7 +139,7 @@ Task<void> ExtensibleNetwork::State::run(TaskGroup* group) {
   }
   while (!acceptor.is_open()) {
     co_await env.clock->sleep_for(kInstallRetry);
-    co_await install();
+    (void)co_await install();  // logs its failure, and is retried
   }
   plugins->start(*group);
   for (;;) {
@@ -233,7 +233,8 @@ ExtensibleNetwork::ExtensibleNetwork(Env env, client::InformerFactory& informers
 ExtensibleNetwork::~ExtensibleNetwork() = default;
 
 Task<void> ExtensibleNetwork::open(std::set<std::string> live) {
-  const bool installed = co_await state_->env.blocking->run([o = state_->options] { return has_plugin_config(o.cni.config_dir, o.socket); });
+  const bool installed = co_await state_->env.blocking->run(
+      [o = state_->options] { return has_plugin_config(o.cni.config_dir, o.socket); });
   state_->needed = state_->needed || installed;
   if (state_->needed) co_await state_->activate(std::move(live));
 }

@@ -56,7 +56,8 @@ struct HostFirewall::State {
     for (;;) {
       const nft::Check check = co_await watcher.next();
       if (check != nft::Check::contents) continue;
-      Result<firewall::Report> found = co_await env.blocking->run([traffic = current_traffic()] { return firewall::configure(traffic); });
+      Result<firewall::Report> found = co_await env.blocking->run(
+          [traffic = current_traffic()] { return firewall::configure(traffic); });
       watcher.checked(std::max(kMinSize, found ? found->rules : 0), "");
       if (!found) {
         log::warn("network", "failed to inspect the host firewall", {{"error", found.error()}});
@@ -76,7 +77,8 @@ struct HostFirewall::State {
   // iptables-legacy has no generation number.
   Task<void> watch_legacy() {
     for (bool failed = false;;) {
-      const Result<void> done = co_await env.blocking->run([traffic = current_traffic()] { return firewall::configure_legacy(traffic); });
+      const Result<void> done = co_await env.blocking->run(
+          [traffic = current_traffic()] { return firewall::configure_legacy(traffic); });
       if (!done && !failed) {
         log::warn("network", "failed to allow pod traffic in iptables-legacy",
                   {{"error", done.error()}});

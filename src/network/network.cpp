@@ -317,9 +317,8 @@ Task<Result<void>> Network::start(Ranges pod_cidrs) {
   if (pools.empty()) co_return Error{Code::invalid, "the pod network needs a pod CIDR"};
   const auto options = state->options;
   const Mutex::Lock lock = co_await state->lock();
-  auto bridge = co_await state->env.blocking->run([options, pod_cidrs, known = state->ports()] {
-    return set_up(options, pod_cidrs, known);
-  });
+  auto bridge = co_await state->env.blocking->run(
+      [options, pod_cidrs, known = state->ports()] { return set_up(options, pod_cidrs, known); });
   if (!bridge) co_return annotate(bridge.error(), "pod network");
   state->pools = std::move(pools);
   state->pod_cidrs = pod_cidrs;

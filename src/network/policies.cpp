@@ -254,9 +254,10 @@ struct PolicyController::State {
 };
 
 Task<bool> PolicyController::State::apply(nft::Batch batch) {
-  const Result<void> ok = co_await env.blocking->run([kernel = kernel, batch = std::move(batch)]() mutable {
-    return kernel->apply(std::move(batch));
-  });
+  const Result<void> ok =
+      co_await env.blocking->run([kernel = kernel, batch = std::move(batch)]() mutable {
+        return kernel->apply(std::move(batch));
+      });
   if (ok) co_return true;
   if (failure != ok.error().message) {
     log::error("network", "failed to enforce network policies", {{"error", ok.error()}});
@@ -280,7 +281,8 @@ Task<void> PolicyController::State::watch_ruleset() {
 Task<void> PolicyController::State::verify() {
   const std::optional<nft::Check> check = std::exchange(due_check, std::nullopt);
   if (!check || rebuild) co_return;
-  const Result<std::string> difference = co_await env.blocking->run([kernel = kernel, check] { return kernel->compare(*check); });
+  const Result<std::string> difference =
+      co_await env.blocking->run([kernel = kernel, check] { return kernel->compare(*check); });
   if (!difference) {
     log::debug("network", "failed to verify NetworkPolicy rules", {{"error", difference.error()}});
     watcher.postpone();

@@ -185,7 +185,9 @@ struct RouteController::State {
   Task<Result<void>> publish() {
     std::string addresses;
     if (options.publish_other_addresses && options.underlay.node_ip) {
-      SKIFF_CO_TRY(addresses, co_await env.blocking->run([this] { return read_other_addresses(*options.underlay.node_ip); }));
+      SKIFF_CO_TRY(addresses, co_await env.blocking->run([this] {
+        return read_other_addresses(*options.underlay.node_ip);
+      }));
     }
     const Ptr<Node> own = nodes.get("", options.node_name);
     const std::string& key = wireguard.public_key();

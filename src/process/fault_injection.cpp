@@ -13,13 +13,13 @@ namespace {
 
 volatile bool fault_continues = true;  // NOLINT: keeps the compiler from removing the loops
 
-[[gnu::noipa]] void inject_stack_overflow() {
+[[gnu::noinline]] void inject_stack_overflow() {
   volatile char frame[1024] = {};
   if (fault_continues) inject_stack_overflow();
   frame[0] = frame[1];
 }
 
-[[gnu::noipa]] void inject_fault(std::string_view fault) {
+[[gnu::noinline]] void inject_fault(std::string_view fault) {
   if (fault == "exception") throw std::runtime_error("injected exception");
   if (fault == "crash") __builtin_trap();
   if (fault == "overflow") inject_stack_overflow();
@@ -47,7 +47,8 @@ std::vector<std::string> load_faults(Supervisor* supervisor, const std::string& 
 }
 
 Task<void> inject_on_worker(std::string fault) {
-  (void)co_await run_offloading("fault injection", [&] { return offload([&] { inject_fault(fault); }); });
+  (void)co_await run_offloading("fault injection",
+                                [&] { return offload([&] { inject_fault(fault); }); });
 }
 
 Task<void> inject_on_signal(Supervisor* supervisor, std::string path) {

@@ -138,7 +138,8 @@ Task<void> Supervision::release_if_deleted(Subject subject) {
   if (object ? (*object)->uid() == subject.uid : !gone) co_return;
   log::info("process", "quarantined object deleted", {{"object", describe_subject(subject)}});
   supervisor_.release(subject);
-  const Result<void> written = co_await env().blocking->run([this, &subject] { return history_.forget(subject); });
+  const Result<void> written =
+      co_await env().blocking->run([this, &subject] { return history_.forget(subject); });
   if (written) co_return;
   log::warn("process", "failed to write the quarantine list", {{"error", written.error()}});
 }

@@ -251,7 +251,8 @@ Task<void> Proxy::State::watch_sysctls() {
     if (statistics.rebuilds == 0 || !failure.empty()) continue;
     if (owners.needs_listeners()) co_await update_owners();
     const bool localnet = options.localhost_node_ports && !tables.front().v6();
-    const std::vector<std::string> restored = co_await env.blocking->run([localnet] { return apply_sysctls(localnet, false); });
+    const std::vector<std::string> restored =
+        co_await env.blocking->run([localnet] { return apply_sysctls(localnet, false); });
     if (restored.empty()) continue;
     log::warn("proxy", "restored sysctls that were changed externally",
               {{"sysctls", join(restored, ", ")}});
@@ -284,7 +285,8 @@ Task<void> Proxy::State::watch_links() {
 Task<void> Proxy::State::verify() {
   const std::optional<nft::Check> check = std::exchange(due_check, std::nullopt);
   if (!check || rebuild) co_return;
-  const Result<std::string> difference = co_await env.blocking->run([kernel = kernel, check] { return kernel->compare(*check); });
+  const Result<std::string> difference =
+      co_await env.blocking->run([kernel = kernel, check] { return kernel->compare(*check); });
   if (!difference) {
     log::debug("proxy", "failed to verify Service rules", {{"error", difference.error()}});
     watcher.postpone();
@@ -342,7 +344,8 @@ Task<std::size_t> Proxy::State::update_service(const NamespacedName* key) {
     if (endpoints <= kLargeService || first_sync) {
       added = isolate(activity, add);
     } else if (isolate(activity, [] {})) {  // not quarantined
-      const std::exception_ptr error = co_await env.blocking->run([&add] { return catch_exception(add); });
+      const std::exception_ptr error =
+          co_await env.blocking->run([&add] { return catch_exception(add); });
       added = !error || isolate(activity, [&error] { std::rethrow_exception(error); });
     }
   }
@@ -514,7 +517,8 @@ Task<void> Proxy::State::sync_loop() {
   co_await pods.wait_synced();
   if (userspace_proxy) {
     co_await nodes->wait_synced();
-    co_await env.blocking->run([kernel = kernel, name = options.table] { kernel->remove_table(name); });
+    co_await env.blocking->run(
+        [kernel = kernel, name = options.table] { kernel->remove_table(name); });
   }
   for (const Ptr<Service>& service : services.all()) dirty_services.insert(service->key());
   Backoff backoff(kInitialRetry, kMaxRetry);

@@ -177,7 +177,7 @@ Task<Result<void>> RaftLogImpl::promote_as_leader(Id id) {
   if (found->role == Role::voter) co_return Result<void>();
   SKIFF_CO_CHECK(co_await catch_up(id));
   SKIFF_CO_CHECK(co_await with_timeout(*env_.clock, options_.request_timeout,
-                                "verifying " + server_name(id), wait_until_verified(id)));
+                                       "verifying " + server_name(id), wait_until_verified(id)));
   all = core_.servers();
   Server* server = find_in(all, id);
   if (server == nullptr) co_return Error{Code::not_found, server_name(id) + " is not a member"};
@@ -267,7 +267,8 @@ Task<Result<void>> RaftLogImpl::probe_majority(Servers voters) {
     co_return write_rejection();
   };
   // The server that forwarded the change must get this answer before its own timeout.
-  const Result<void> outcome = co_await with_timeout(*env_.clock, options_.request_timeout / 2, "membership change", wait());
+  const Result<void> outcome =
+      co_await with_timeout(*env_.clock, options_.request_timeout / 2, "membership change", wait());
   if (outcome || outcome.error().code != Code::timeout) co_return outcome;
   co_return Error{Code::invalid,
                   "the cluster would lose its quorum, because " + join(missing, " and ") +

@@ -168,8 +168,9 @@ Task<Result<void>> RaftLogImpl::wait_acked(Id to, Transfers::Outgoing outgoing,
     if (outgoing->stopped() || !leading()) {
       co_return Error{Code::unavailable, "this server is no longer the leader"};
     }
-    const auto received = co_await with_timeout(*env_.clock, kResendInterval,
-                                                "snapshot acknowledgement", outgoing->wait_beyond(outgoing->acknowledged()));
+    const auto received =
+        co_await with_timeout(*env_.clock, kResendInterval, "snapshot acknowledgement",
+                              outgoing->wait_beyond(outgoing->acknowledged()));
     if (received) {
       unanswered = 0;
       continue;

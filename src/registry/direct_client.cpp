@@ -53,7 +53,8 @@ class DirectWatch final : public client::WatchStream {
       *object = decode_offloaded(*item);
       return Result<void>();
     };
-    const Result<void> parsed = co_await with_timeout(clock_, kMaxWait, "worker", run_offloading("skiff:watches", std::move(parse)));
+    const Result<void> parsed = co_await with_timeout(
+        clock_, kMaxWait, "worker", run_offloading("skiff:watches", std::move(parse)));
     co_return parsed.has_value();
   }
 

@@ -8,6 +8,7 @@
 #include "file.hpp"
 #include "sign.hpp"
 #include "skiff/base/backoff.hpp"
+#include "skiff/base/log.hpp"
 #include "skiff/http/proxy.hpp"
 #include "skiff/pki/keys.hpp"
 #include "xml.hpp"
@@ -235,7 +236,10 @@ Task<Result<void>> Bucket::put_parts(std::string key, std::string file, std::uin
   }
   end.method = http::Method::delete_;
   // Uploaded parts are billed until the multipart upload is aborted.
-  co_await perform(std::move(end));
+  if (const auto aborted = co_await perform(std::move(end)); !aborted) {
+    log::warn("s3", "failed to abort a multipart upload",
+              {{"key", key}, {"error", aborted.error()}});
+  }
   co_return error;
 }
 

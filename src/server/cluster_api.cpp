@@ -146,7 +146,8 @@ Task<ClusterApi::Response> ClusterApi::join(const http::Request* request) {
   }
   std::vector<std::string> root_keys;
   for (const api::Value& key : (*body)["rootKeys"].items()) root_keys.push_back(key.as_string());
-  SKIFF_CO_CHECK(co_await key_rotation_.prepare_join(record.name, root_keys, !(*body)["ownRootKeys"].as_bool()));
+  SKIFF_CO_CHECK(co_await key_rotation_.prepare_join(record.name, root_keys,
+                                                     !(*body)["ownRootKeys"].as_bool()));
   apiserver::NodeBindings bindings(registry_);
   const std::vector<std::string> hosts;  // the new server records them when it starts
   SKIFF_CO_CHECK(co_await bindings.bind_server(record.name, hosts));
@@ -305,7 +306,8 @@ Task<void> ClusterApi::measure_readiness(api::Value* report) {
   http::Client client(env_, std::move(options));
   membership::ReadinessQuery query;
   query.components = true;
-  const std::vector<membership::Readiness> results = co_await membership::probe_servers(&client, std::move(addresses), query);
+  const std::vector<membership::Readiness> results =
+      co_await membership::probe_servers(&client, std::move(addresses), query);
   for (std::size_t i = 0; i < others.size(); ++i) {
     if (!results[i].ready()) mark_unhealthy(others[i], results[i].cause);
   }

@@ -78,14 +78,16 @@ Task<void> FailoverClient::run() {
 }
 
 Task<bool> FailoverClient::is_own_server_ready() {
-  const Result<std::string> response = co_await own_api_.first_lines("/readyz", {{"exclude", "components"}});
+  const Result<std::string> response =
+      co_await own_api_.first_lines("/readyz", {{"exclude", "components"}});
   co_return response.has_value();
 }
 
 Task<std::optional<std::string>> FailoverClient::first_ready(std::vector<std::string> servers) {
   membership::ReadinessQuery query;
   query.through_proxy = query.first_ready = true;
-  const std::vector<membership::Readiness> results = co_await membership::probe_servers(&probes_, servers, query);
+  const std::vector<membership::Readiness> results =
+      co_await membership::probe_servers(&probes_, servers, query);
   const auto ready = std::ranges::find_if(results, &membership::Readiness::ready);
   if (ready == results.end()) co_return std::nullopt;
   co_return servers[static_cast<std::size_t>(ready - results.begin())];

@@ -116,7 +116,8 @@ bool crun_once(Bench* b, int round) {
 
 Task<Result<void>> exec_once(Bench* b, std::string container) {
   auto begin = b->env.clock->now();
-  SKIFF_CO_TRY(auto r, co_await b->runtime->exec_sync(container, std::vector<std::string>{"/bin/busybox", "true"}, 10s));
+  SKIFF_CO_TRY(auto r, co_await b->runtime->exec_sync(
+                           container, std::vector<std::string>{"/bin/busybox", "true"}, 10s));
   if (r.exit_code != 0) co_return Error{Code::internal, "exec failed"};
   b->exec.add(b->env.clock->now() - begin);
   co_return Result<void>();

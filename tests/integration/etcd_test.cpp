@@ -1,4 +1,4 @@
-// Tests the log on a real etcd. Keep co_await out of Catch2 macros: GCC 12 would evaluate it twice.
+// Tests the log on a real etcd.
 #include <filesystem>
 
 #include "etcd_fixture.hpp"

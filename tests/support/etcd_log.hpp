@@ -91,9 +91,7 @@ struct Server {
     log->attach(mirror);
   }
   Task<Result<store::Recovered>> begin() {
-    auto out = co_await log->replay([this](store::Record record) {
-      mirror.apply(record);
-    });
+    auto out = co_await log->replay([this](store::Record record) { mirror.apply(record); });
     if (out) mirror.revision = out->revision;
     co_return out;
   }

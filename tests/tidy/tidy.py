@@ -77,7 +77,6 @@ FORBIDDEN = [
     (re.compile(r"std::random_device"), "reads randomness outside base"),
     (re.compile(r'^(?!.*\bgroup\b).*(\.|->)plural [!=]= "'), "a plural without its group: ask Resource::is"),
     (re.compile(r"asio::detached"), "a detached task"),
-    (re.compile(r"[?:] co_await\b"), "co_await in a conditional expression, whose result GCC 12 destroys twice"),
     (re.compile(r"\b(TODO|FIXME|XXX)\b"), "unfinished work"),
 ]
 # The memory budgets are the only state that connection threads share (docs/decisions/0049-connection-threads.md).

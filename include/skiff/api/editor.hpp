@@ -18,6 +18,7 @@
 #include <vector>
 
 #include "skiff/api/view.hpp"
+#include "skiff/base/lifetime.hpp"
 
 namespace skiff::api {
 
@@ -40,12 +41,12 @@ class Document {
   explicit Document(T source) : value_(source.json()) {}
   explicit Document(Value value) noexcept : value_(std::move(value)) {}
 
-  T operator*() const noexcept { return T(value_); }
+  T operator*() const noexcept SKIFF_LIFETIMEBOUND { return T(value_); }
   Arrow<T> operator->() const noexcept { return {**this}; }
-  Editor<T> edit() { return Editor<T>(value_); }
+  Editor<T> edit() SKIFF_LIFETIMEBOUND { return Editor<T>(value_); }
   bool operator==(const Document&) const = default;
 
-  const Value& json() const noexcept { return value_; }
+  const Value& json() const noexcept SKIFF_LIFETIMEBOUND { return value_; }
   Value release() && noexcept { return std::move(value_); }
 
  private:
@@ -100,7 +101,7 @@ Value to_field_value(U&& value) {
 class StructEditor {
  public:
   // Turns null into an empty object.
-  explicit StructEditor(Value& value) : value_(&value) {
+  explicit StructEditor(Value& value SKIFF_LIFETIMEBOUND) : value_(&value) {
     if (value.is_null()) value = Value::object();
   }
   Value& json() const noexcept { return *value_; }
@@ -122,7 +123,7 @@ class StructEditor {
 };
 
 template <class T>
-Editor<T> edit(Value& value) {
+Editor<T> edit(Value& value SKIFF_LIFETIMEBOUND) {
   return Editor<T>(value);
 }
 

@@ -13,6 +13,7 @@
 #include <utility>
 #include <vector>
 
+#include "skiff/base/lifetime.hpp"
 #include "skiff/base/result.hpp"
 
 namespace skiff::api {
@@ -111,30 +112,35 @@ class Value {
   bool as_bool(bool fallback = false) const noexcept;
   std::int64_t as_int(std::int64_t fallback = 0) const noexcept;
   double as_double(double fallback = 0) const noexcept;
-  const std::string& as_string() const noexcept;  // "" for another type
-  std::string_view as_string_or(std::string_view fallback) const noexcept;
+  const std::string& as_string() const noexcept SKIFF_LIFETIMEBOUND;  // "" for another type
+  std::string_view as_string_or(std::string_view fallback SKIFF_LIFETIMEBOUND) const noexcept
+      SKIFF_LIFETIMEBOUND;
 
   // Arrays. items() is empty for another type. mutable_items() turns null into an array.
-  std::span<const Value> items() const noexcept;
-  std::vector<Value>& mutable_items();
-  Value& push_back(Value v);  // turns null into an array; returns the new element
+  std::span<const Value> items() const noexcept SKIFF_LIFETIMEBOUND;
+  std::vector<Value>& mutable_items() SKIFF_LIFETIMEBOUND;
+  // Turns null into an array. Returns the new element.
+  Value& push_back(Value v) SKIFF_LIFETIMEBOUND;
 
   // Objects. members() is empty for another type.
-  std::span<const Member> members() const noexcept;
+  std::span<const Member> members() const noexcept SKIFF_LIFETIMEBOUND;
   // Turns null into an object and discards the lookup index. After a lookup by key, call it again
   // before adding, removing, renaming or reordering members.
-  std::vector<Member>& mutable_members();
-  const Value* find(std::string_view key) const noexcept;  // null when absent or not an object
-  Value* find(std::string_view key) noexcept;
+  std::vector<Member>& mutable_members() SKIFF_LIFETIMEBOUND;
+  // Null when absent or not an object.
+  const Value* find(std::string_view key) const noexcept SKIFF_LIFETIMEBOUND;
+  Value* find(std::string_view key) noexcept SKIFF_LIFETIMEBOUND;
   bool has(std::string_view key) const noexcept { return find(key) != nullptr; }
   // The member, or a shared null: so chains like v["spec"]["replicas"].as_int() are always safe.
-  const Value& operator[](std::string_view key) const noexcept;
-  const Value& operator[](const char* key) const noexcept { return (*this)[std::string_view(key)]; }
-  const Value& operator[](std::size_t index) const noexcept;  // array element or null
+  const Value& operator[](std::string_view key) const noexcept SKIFF_LIFETIMEBOUND;
+  const Value& operator[](const char* key) const noexcept SKIFF_LIFETIMEBOUND {
+    return (*this)[std::string_view(key)];
+  }
+  const Value& operator[](std::size_t index) const noexcept SKIFF_LIFETIMEBOUND;  // element or null
   // Inserts or replaces; turns null into an object. Returns the member.
-  Value& set(std::string_view key, Value v);
+  Value& set(std::string_view key, Value v) SKIFF_LIFETIMEBOUND;
   // The member, inserted as null when absent: v.member("metadata").member("labels").set("a", "b").
-  Value& member(std::string_view key);
+  Value& member(std::string_view key) SKIFF_LIFETIMEBOUND;
   bool erase(std::string_view key);
   std::size_t size() const noexcept;  // elements or members; 0 otherwise
   bool empty() const noexcept { return size() == 0; }

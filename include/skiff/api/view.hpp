@@ -21,12 +21,13 @@
 #include <utility>
 
 #include "skiff/api/object.hpp"
+#include "skiff/base/lifetime.hpp"
 
 namespace skiff::api {
 
 class View {
  public:
-  explicit View(const Value& value) noexcept : value_(&value) {}
+  explicit View(const Value& value SKIFF_LIFETIMEBOUND) noexcept : value_(&value) {}
   explicit View(Value&&) = delete;
   const Value& json() const noexcept { return *value_; }
   bool is_set() const noexcept { return !value_->is_null(); }

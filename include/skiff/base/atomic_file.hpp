@@ -9,6 +9,7 @@
 #include <string>
 #include <string_view>
 
+#include "skiff/base/lifetime.hpp"
 #include "skiff/base/result.hpp"
 #include "skiff/base/unique_fd.hpp"
 
@@ -48,7 +49,7 @@ class AtomicFile {
 
   int fd() const noexcept { return fd_.get(); }          // valid from open() until commit()
   std::uint64_t size() const noexcept { return size_; }  // bytes written
-  const std::string& temporary_path() const noexcept { return temporary_path_; }
+  const std::string& temporary_path() const noexcept SKIFF_LIFETIMEBOUND { return temporary_path_; }
 
  private:
   std::string path_;

@@ -7,6 +7,7 @@
 #include <string>
 #include <string_view>
 
+#include "skiff/base/lifetime.hpp"
 #include "skiff/base/result.hpp"
 
 namespace skiff {
@@ -20,8 +21,8 @@ class CString {
     return Error{Code::invalid, std::string(what) + " contains a NUL character"};
   }
 
-  const char* c_str() const noexcept { return text_.c_str(); }
-  const std::string& str() const noexcept { return text_; }
+  const char* c_str() const noexcept SKIFF_LIFETIMEBOUND { return text_.c_str(); }
+  const std::string& str() const noexcept SKIFF_LIFETIMEBOUND { return text_; }
 
  private:
   explicit CString(std::string_view text) : text_(text) {}

@@ -6,6 +6,8 @@
 #include <string>
 #include <string_view>
 
+#include "skiff/base/lifetime.hpp"
+
 namespace skiff {
 
 template <class T>
@@ -23,7 +25,7 @@ class LruMap {
   }
 
   // Null if the key is absent. Otherwise marks the entry as used.
-  T* find(std::string_view key) {
+  T* find(std::string_view key) SKIFF_LIFETIMEBOUND {
     const auto found = index_.find(key);
     if (found == index_.end()) return nullptr;
     entries_.splice(entries_.begin(), entries_, found->second);

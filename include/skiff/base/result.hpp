@@ -81,8 +81,8 @@ struct Error {
 // Found by argument-dependent lookup when value() is called on a failed Result: a broken invariant.
 [[noreturn]] void throw_exception_from_error(const Error& error, const boost::source_location& at);
 
-// A class rather than an alias, to carry the attribute. GCC 12 does not apply it to the value of a
-// co_await expression; ./dev lint does. Discard a result with `(void)` and a reason.
+// A class rather than an alias, to carry the attribute. Discard a result with `(void)` and a
+// reason.
 template <class T = void>
 class [[nodiscard]] Result : public boost::system::result<T, Error> {
  public:

@@ -10,6 +10,7 @@
 #include <string_view>
 #include <vector>
 
+#include "skiff/base/lifetime.hpp"
 #include "skiff/base/result.hpp"
 
 namespace skiff {
@@ -19,12 +20,13 @@ std::string upper(std::string_view text);
 bool iequals(std::string_view a, std::string_view b) noexcept;  // case-insensitive equality
 
 // Strips the characters in `blank` from both ends.
-std::string_view trim(std::string_view text, std::string_view blank = " \t\r\n") noexcept;
+std::string_view trim(std::string_view text SKIFF_LIFETIMEBOUND,
+                      std::string_view blank = " \t\r\n") noexcept;
 // Removes and returns the prefix of `rest` up to the first `separator`, or all of `rest`.
 std::string_view next_token(std::string_view& rest, char separator) noexcept;
 // Splits at every `separator` and keeps empty parts, so there is at least one. The parts point into
 // `text`.
-std::vector<std::string_view> split(std::string_view text, char separator);
+std::vector<std::string_view> split(std::string_view text SKIFF_LIFETIMEBOUND, char separator);
 // Splits at each of the characters in `separators` and drops empty parts. `Part` is
 // std::string_view, which points into `text`, or std::string.
 template <class Part = std::string_view>

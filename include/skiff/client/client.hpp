@@ -90,9 +90,6 @@ struct Write : api::WriteRequest {
   Ref ref;  // create, update: the name may be empty (taken from the object)
 };
 
-// When passing options, note that GCC 12 destroys a brace-initialized temporary aggregate inside a
-// co_await expression twice. Put non-default options in a local variable. The default arguments
-// below are safe.
 class Client {
  public:
   virtual ~Client() = default;

@@ -58,57 +58,63 @@ class Resource {
   Client& client() const noexcept { return *client_; }
   const Ref& ref() const noexcept { return collection_; }
 
-  Task<Result<Ptr<T>>> get(const api::NamespacedName& key) const {
+  SKIFF_COPIES_ARGUMENTS Task<Result<Ptr<T>>> get(const api::NamespacedName& key) const {
     return detail::typed<T>(client_->get(collection_.at(key)));
   }
   // An empty `ns` means all namespaces.
-  Task<Result<TypedList<T>>> list(const std::string& ns,
-                                  const ListOptions& options = ListOptions()) const {
+  SKIFF_COPIES_ARGUMENTS Task<Result<TypedList<T>>> list(
+      const std::string& ns, const ListOptions& options = ListOptions()) const {
     return typed_list(client_->list(collection_.in(ns), options));
   }
 
-  Task<Result<Ptr<T>>> create(Document<T> object) const {
+  SKIFF_COPIES_ARGUMENTS Task<Result<Ptr<T>>> create(Document<T> object) const {
     Ref in = collection_.in(object->ns());
     return detail::typed<T>(client_->create(std::move(in), std::move(object).release()));
   }
-  Task<Result<Ptr<T>>> update(Document<T> object, std::string_view subresource = "") const {
+  SKIFF_COPIES_ARGUMENTS Task<Result<Ptr<T>>> update(Document<T> object,
+                                                     std::string_view subresource = "") const {
     Ref at = collection_.at(object->key()).sub(std::string(subresource));
     return detail::typed<T>(client_->update(std::move(at), std::move(object).release()));
   }
   // Updates a copy of `object` to which `change(api::Editor<T>)` was applied, during this call.
   template <class Change>
-  Task<Result<Ptr<T>>> edit(const Ptr<T>& object, const Change& change) const {
+  SKIFF_COPIES_ARGUMENTS Task<Result<Ptr<T>>> edit(const Ptr<T>& object,
+                                                   const Change& change) const {
     Document<T> next(*object);
     change(next.edit());
     return update(std::move(next));
   }
   template <class Status>
-  Task<Result<Ptr<T>>> update_status(const Ptr<T>& object, Document<Status> status) const {
+  SKIFF_COPIES_ARGUMENTS Task<Result<Ptr<T>>> update_status(const Ptr<T>& object,
+                                                            Document<Status> status) const {
     static_assert(std::same_as<Status, StatusOf<T>>);
     return detail::typed<T>(
         detail::update_status(*client_, collection_, object->json(), std::move(status).release()));
   }
   // Sends the fields that are set in `fields` as a merge or strategic merge patch.
-  Task<Result<Ptr<T>>> patch(const api::NamespacedName& key, api::PatchType type,
-                             Document<T> fields, std::string_view subresource = "") const {
+  SKIFF_COPIES_ARGUMENTS Task<Result<Ptr<T>>> patch(const api::NamespacedName& key,
+                                                    api::PatchType type, Document<T> fields,
+                                                    std::string_view subresource = "") const {
     return detail::typed<T>(client_->patch(collection_.at(key).sub(std::string(subresource)), type,
                                            std::move(fields).release()));
   }
 
   // Both return `object` without a request if it needs no change.
-  Task<Result<Ptr<T>>> add_finalizer(const Ptr<T>& object, std::string_view finalizer) const {
+  SKIFF_COPIES_ARGUMENTS Task<Result<Ptr<T>>> add_finalizer(const Ptr<T>& object,
+                                                            std::string_view finalizer) const {
     return detail::typed<T>(detail::set_finalizer(*client_, collection_, object.object(),
                                                   std::string(finalizer), true));
   }
-  Task<Result<Ptr<T>>> remove_finalizer(const Ptr<T>& object, std::string_view finalizer) const {
+  SKIFF_COPIES_ARGUMENTS Task<Result<Ptr<T>>> remove_finalizer(const Ptr<T>& object,
+                                                               std::string_view finalizer) const {
     return detail::typed<T>(detail::set_finalizer(*client_, collection_, object.object(),
                                                   std::string(finalizer), false));
   }
 
   // Deletes `object`, but not another object that has taken its name. The result is that of
   // Client::remove().
-  Task<Result<ObjectPtr>> remove(const Ptr<T>& object,
-                                 const DeleteOptions& options = DeleteOptions()) const {
+  SKIFF_COPIES_ARGUMENTS Task<Result<ObjectPtr>> remove(
+      const Ptr<T>& object, const DeleteOptions& options = DeleteOptions()) const {
     DeleteOptions with_uid = options;
     with_uid.uid = object->uid();
     return client_->remove(collection_.at(object->key()), std::move(with_uid));

@@ -219,7 +219,8 @@ Task<void> RequestExpressions::run(std::function<void()> step) {
     co_await pacer_.account(kOverhead + allowance.spent() / kWorkPerPacerUnit);
     if (!expensive_) co_return;
   }
-  status_ = co_await run_offloading(registry::tenant_of(user_->name), [&step] { return offload(std::ref(step)); });
+  status_ = co_await run_offloading(registry::tenant_of(user_->name),
+                                    [&step] { return offload(std::ref(step)); });
 }
 
 // An evaluation that is stopped costs nothing, and the variables that it has completed stay cached.

@@ -294,9 +294,7 @@ Task<Result<bool>> Policies::apply_mutations(const BoundPolicy* bound,
     const Result<Value> change = co_await expressions->evaluate(&m.program);
     Result<void> done;
     if (change) {
-      co_await expressions->run([&] {
-        done = apply_mutation(*versioned, *change, m.json_patch);
-      });
+      co_await expressions->run([&] { done = apply_mutation(*versioned, *change, m.json_patch); });
     } else {
       done = change.error();
     }

@@ -76,7 +76,8 @@ Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration tim
     if (to.server_name.empty()) http::allow_proxy(r);  // Services are reached directly
     return client->request(std::move(r));
   };
-  const auto response = co_await send_to_webhook(env_.clock, to.origin, transport, std::move(request));
+  const auto response =
+      co_await send_to_webhook(env_.clock, to.origin, transport, std::move(request));
   const auto failed = [&](const std::string& reason) {
     return Error{Code::internal,
                  "failed to call webhook: Post \"" + to.origin + to.target + "\": " + reason};

@@ -42,7 +42,7 @@ Task<Result<http::Buffers>> encode_objects(const Context* c, ResponseFormat form
   const bool has_custom_columns =
       form.shape == Shape::table && format.resource && format.resource->custom;
   const Result<void> done = co_await run_step(c, has_custom_columns || bytes > kLargeResponseBytes,
-                                        StepOutput::response, std::move(step));
+                                              StepOutput::response, std::move(step));
   if (!done) co_return done.error();
   co_return body;
 }

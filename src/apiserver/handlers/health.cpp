@@ -8,7 +8,8 @@ namespace skiff::apiserver {
 
 Task<Result<void>> check_consistent_read(Clock* clock, store::Store* store) {
   if (const auto failing = store->append_error()) co_return *failing;
-  SKIFF_CO_CHECK(co_await with_timeout(*clock, kReadyCheckTimeout, "consistent read", store->barrier()));
+  SKIFF_CO_CHECK(
+      co_await with_timeout(*clock, kReadyCheckTimeout, "consistent read", store->barrier()));
   co_return Result<void>();
 }
 

@@ -23,7 +23,8 @@ Attributes history_attributes(const Attributes& read) {
 
 // Uses the times in the log, so that neither a restart nor a lack of writes affects the result.
 Task<Result<bool>> HistoryAccess::changed_only_recently(store::Range range, store::Revision after) {
-  SKIFF_CO_TRY(const std::vector<store::Record> first, co_await registry_.store().history(std::move(range), after, 0, 1));
+  SKIFF_CO_TRY(const std::vector<store::Record> first,
+               co_await registry_.store().history(std::move(range), after, 0, 1));
   // After the clock was set back, an old change seems to lie in the future.
   co_return first.empty() ||
       std::chrono::abs(clock_.wall() - first.front().time) <= kCompactionInterval;
@@ -40,7 +41,8 @@ Task<Result<store::Revision>> HistoryAccess::end_of_predecessors(std::string ns,
   const Result<store::ItemPtr> current = store.get(key.begin);
   const store::Revision end = current ? (*current)->created - 1 : store.revision();
   if (end <= after) co_return store::Revision{0};
-  SKIFF_CO_TRY(const std::vector<store::Record> changes, co_await store.history(std::move(key), after, end, 1));
+  SKIFF_CO_TRY(const std::vector<store::Record> changes,
+               co_await store.history(std::move(key), after, end, 1));
   co_return changes.empty() ? 0 : end;
 }
 
@@ -54,9 +56,11 @@ Task<Result<bool>> HistoryAccess::allows(const Context* c, store::Revision revis
   SKIFF_CO_TRY(bool recent, co_await changed_only_recently(store::Range(), revision));
   if (!recent && a.verb == "watch") {
     // Like upstream's watch cache, resume from any age if the collection has been idle.
-    SKIFF_CO_TRY(recent, co_await changed_only_recently(registry::key_range(target_of(*c)), revision));
+    SKIFF_CO_TRY(recent,
+                 co_await changed_only_recently(registry::key_range(target_of(*c)), revision));
   }
-  SKIFF_CO_TRY(const store::Revision predecessors_end, co_await end_of_predecessors(a.ns, revision));
+  SKIFF_CO_TRY(const store::Revision predecessors_end,
+               co_await end_of_predecessors(a.ns, revision));
   if (recent && predecessors_end == 0) co_return true;
   if (predecessors_end != 0) a.ns.clear();
   if (recent) {

@@ -108,7 +108,11 @@ std::string version_json(const Options& options) {
   // Builds are reproducible, so they have no date. Clients parse the field, as a date.
   info.set_build_date("1970-01-01T00:00:00Z");
   info.set_go_version("");
+#ifdef __clang__
+  info.set_compiler("clang");
+#else
   info.set_compiler("gcc");
+#endif
   info.set_platform(platform());
   return api::to_json(doc);
 }

@@ -32,8 +32,9 @@ Task<Result<void>> WatchSocket::write(http::Buffers event) {
     event.emplace_back(std::move(message));
   }
   // The HTTP server does not limit the time of a write to an upgraded connection.
-  const Result<void> written = co_await with_timeout(clock_, http::Limits().write_stall, "sending a watch event",
-                              socket_->write(std::move(event), text));
+  const Result<void> written =
+      co_await with_timeout(clock_, http::Limits().write_stall, "sending a watch event",
+                            socket_->write(std::move(event), text));
   if (!written) socket_->abort();
   co_return written;
 }

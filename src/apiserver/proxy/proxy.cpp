@@ -224,7 +224,8 @@ Task<Result<void>> ProxyHandler::serve(std::unique_ptr<Context>* context,
   if (body != nullptr && body->body_follows()) {
     const std::string_view length = c.request.headers.get("Content-Length");
     if (!length.empty()) request.headers.add("Content-Length", std::string(length));
-    co_return co_await forward_upload(env_.executor, client, std::move(request), make_header, location, exchange);
+    co_return co_await forward_upload(env_.executor, client, std::move(request), make_header,
+                                      location, exchange);
   }
   request.body = std::move(c.request.body);
   request.timeout = kTimeout;

@@ -84,7 +84,8 @@ Task<Result<Outcome>> MigrationController::reconcile(NamespacedName key) {
   const bool running = api::is_condition_true(*migration, "Running");
   if (running) {
     const metav1::GroupResource target = migration->spec().resource();
-    const Result<void> done = co_await migrate(api::GroupResource{target.group(), target.resource()});
+    const Result<void> done =
+        co_await migrate(api::GroupResource{target.group(), target.resource()});
     const Code code = done ? Code::invalid : done.error().code;
     const bool finished =
         code == Code::invalid || code == Code::forbidden || code == Code::bad_request;

@@ -211,8 +211,9 @@ Task<Result<void>> DeploymentController::set_revision(SyncContext* sync, std::st
   Document<appsv1::Deployment> patch(Value::object());
   patch.edit().metadata().set_uid(sync->object->uid()).annotations().set(kRevision, revision);
   // Written to the object itself, an annotation would raise the generation.
-  SKIFF_CO_TRY(sync->object, co_await deployments_.uncached().patch(sync->object->key(), api::PatchType::merge,
-                                               std::move(patch), "status"));
+  SKIFF_CO_TRY(sync->object,
+               co_await deployments_.uncached().patch(sync->object->key(), api::PatchType::merge,
+                                                      std::move(patch), "status"));
   sync->outcome.wrote(deployments_.untyped(), *sync->object.object());
   sync->rollout.deployment.edit().set_metadata(sync->object->metadata());
   co_return Result<void>{};

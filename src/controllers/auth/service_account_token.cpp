@@ -99,8 +99,9 @@ class TokenController final : public LoopController {
         .set_kind("Secret")
         .set_name(secret->name())
         .set_uid(secret->uid());
-    SKIFF_CO_TRY(const ObjectPtr response, co_await context_.client->create(accounts_.ref().at(account->key()).sub("token"),
-                                          std::move(request).release()));
+    SKIFF_CO_TRY(const ObjectPtr response,
+                 co_await context_.client->create(accounts_.ref().at(account->key()).sub("token"),
+                                                  std::move(request).release()));
     co_return TokenRequest(response->root()).status().token();
   }
 

@@ -45,7 +45,8 @@ class OrphanPodController final : public LoopController {
     Outcome outcome;
     const PodPtr pod = pods_.get(key);
     if (!pod || !is_orphan(*pod)) co_return outcome;
-    const Result<PodPtr> released = co_await pods_.uncached().patch(key, api::PatchType::strategic, remove_finalizer_patch(*pod));
+    const Result<PodPtr> released = co_await pods_.uncached().patch(key, api::PatchType::strategic,
+                                                                    remove_finalizer_patch(*pod));
     if (released) {
       outcome.wrote(pods_.untyped(), *released->object());
     } else if (released.error().code != Code::not_found) {

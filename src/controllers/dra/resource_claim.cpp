@@ -293,7 +293,8 @@ Task<Result<void>> PodClaimController::record_claims(Ptr<corev1::Pod> pod,
   for (const auto& [entry, claim] : plan->found) {
     statuses.add().set_name(entry).set_resource_claim_name(claim);
   }
-  const auto written = co_await pods_.uncached().patch(pod->key(), api::PatchType::strategic, std::move(patch), "status");
+  const auto written = co_await pods_.uncached().patch(pod->key(), api::PatchType::strategic,
+                                                       std::move(patch), "status");
   if (written) outcome->wrote(pods_.untyped(), *written->object());
   if (!written && written.error().code != Code::not_found) co_return written.error();
   co_return Result<void>();

@@ -276,7 +276,9 @@ Task<void> GarbageCollector::reflect_generation(Sink* sink, unsigned generation)
   };
   Ref ref = resources_[sink->resource].ref;
   client::ListOptions everything;
-  co_await race(client::reflect(context_.env, context_.client, std::move(ref), std::move(everything), sink), until_replaced(this, sink, generation));
+  co_await race(
+      client::reflect(context_.env, context_.client, std::move(ref), std::move(everything), sink),
+      until_replaced(this, sink, generation));
 }
 
 Task<void> GarbageCollector::mark_overdue_after_timeout(Sink* sink) {

@@ -125,7 +125,8 @@ Task<Result<RemainingContent>> NamespaceController::delete_all_content(std::stri
   co_await add_aggregated(&contents, &remaining);
   for (const ContentResource& content : contents) {
     const bool is_pods = content.group.empty() && content.plural == "pods";
-    const Result<void> done = co_await delete_content(Ref{content.group, content.version, content.plural, ns, "", ""}, &remaining);
+    const Result<void> done = co_await delete_content(
+        Ref{content.group, content.version, content.plural, ns, "", ""}, &remaining);
     // A CRD and all its objects may be deleted at any time.
     if (!done && done.error().code != Code::not_found) {
       remaining.failure = done.error().message;

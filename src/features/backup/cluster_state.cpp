@@ -66,7 +66,8 @@ Task<Result<ClusterState>> read_database(Env env, store::SqliteOptions options) 
   }
   SKIFF_CO_TRY(auto log, store::open_sqlite_log(env, std::move(options)));
   ClusterState state;
-  const Result<store::Recovered> recovered = co_await log->replay([&](Record r) { state.records.push_back(std::move(r)); });
+  const Result<store::Recovered> recovered =
+      co_await log->replay([&](Record r) { state.records.push_back(std::move(r)); });
   const Result<void> closed = co_await log->close();
   if (!recovered) co_return recovered.error();
   if (!closed) co_return closed.error();

@@ -227,7 +227,8 @@ Task<Result<Value>> SnapshotScheduler::report() {
     if (!fs::exists(directory, ec)) return Value::array();
     return describe_snapshots(directory, "", encryptor);
   };
-  SKIFF_CO_TRY(Value items, co_await listings_.run(directory, kListingTimeout, std::move(list_files)));
+  SKIFF_CO_TRY(Value items,
+               co_await listings_.run(directory, kListingTimeout, std::move(list_files)));
   const auto seconds = std::chrono::duration_cast<std::chrono::seconds>(options_.every).count();
   Value doc = Value::object({{"directory", options_.directory}, {"everySeconds", seconds}});
   doc.set("keep", static_cast<std::int64_t>(options_.keep));

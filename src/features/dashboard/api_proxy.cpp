@@ -119,8 +119,7 @@ Task<Result<void>> proxy_stream(Env env, client::HttpClient* cluster, http::Requ
   http::Buffers status;
   status.emplace_back("{\"status\":" + std::to_string(response->status()) + "}");
   SKIFF_CO_CHECK(co_await socket->write(std::move(status), true));
-  auto copying = copy_stream(response.get(), socket.get());
-  co_await race(std::move(copying), wait_for_disconnect(socket.get()));
+  co_await race(copy_stream(response.get(), socket.get()), wait_for_disconnect(socket.get()));
   co_return Result<void>();
 }
 

@@ -109,9 +109,8 @@ struct Dashboard::Impl {
     }
     SKIFF_CO_TRY(Value body, api::parse_json(request.body));
     if (name == "session") {
-      const bool from_owner = co_await env.blocking->run([connection = *request.connection] {
-        return cli::is_own_connection(connection);
-      });
+      const bool from_owner = co_await env.blocking->run(
+          [connection = *request.connection] { return cli::is_own_connection(connection); });
       SKIFF_CO_TRY(const std::string token, sessions.begin(body["key"].as_string(), from_owner));
       co_return Value::object({{"token", token}});
     }

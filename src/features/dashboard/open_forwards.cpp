@@ -89,9 +89,11 @@ Task<void> PortForwards::serve(asio::ip::tcp::socket socket, kubectl::ForwardTar
   connection.peer_port = peer.port();
   connection.local_address = local.address().to_string();
   connection.local_port = local.port();
-  const bool from_owner = co_await env_.blocking->run([connection] { return cli::is_own_connection(connection); });
+  const bool from_owner =
+      co_await env_.blocking->run([connection] { return cli::is_own_connection(connection); });
   if (!from_owner) co_return;
-  const Result<void> result = co_await kubectl::forward_connection(env_, client_->access(), target, std::move(socket));
+  const Result<void> result =
+      co_await kubectl::forward_connection(env_, client_->access(), target, std::move(socket));
   if (result) co_return;
   std::fprintf(stderr, "skiff open: failed to forward to %s/%s: %s\n", target.ns.c_str(),
                target.name.c_str(), result.error().message.c_str());

@@ -123,8 +123,9 @@ class GroupTest {
   Task<Result<agent::TestPodInfo>> start_pod(std::size_t node) {
     std::string source = server_["tunnels"][nodes_[node].name].as_string();
     if (nodes_[node].has_external_ip) source.clear();
-    SKIFF_CO_TRY(const api::Value info, co_await send(node, http::Method::post,
-                        source.empty() ? "" : "?source=" + http::percent_encode(source)));
+    SKIFF_CO_TRY(const api::Value info,
+                 co_await send(node, http::Method::post,
+                               source.empty() ? "" : "?source=" + http::percent_encode(source)));
     co_return agent::TestPodInfo::parse(info);
   }
 
@@ -166,7 +167,8 @@ class GroupTest {
     std::ranges::move(plan.skipped, std::back_inserter(found_[index]));
     if (plan.subjects.empty()) co_return;
     plan.request.timeout = timeout_;
-    const Result<api::Value> list = co_await send(index, http::Method::post, "/" + pod_id, api::to_json(plan.request.to_value()));
+    const Result<api::Value> list = co_await send(index, http::Method::post, "/" + pod_id,
+                                                  api::to_json(plan.request.to_value()));
     const auto results = list ? agent::parse_probe_results(*list, plan.subjects.size())
                               : Result<std::vector<agent::ProbeResult>>(list.error());
     if (!results) {
@@ -192,7 +194,8 @@ class GroupTest {
     const std::array pods{&nodes_[index].first_pod, &nodes_[index].second_pod};
     for (const auto* pod : pods) {
       if (!*pod) continue;
-      const Result<api::Value> removed = co_await send(index, http::Method::delete_, "/" + (*pod)->id);
+      const Result<api::Value> removed =
+          co_await send(index, http::Method::delete_, "/" + (*pod)->id);
       if (removed || is_inconclusive(removed.error())) continue;  // it expires
       add_error(index, annotate(removed.error(), "failed to remove it"));
       co_return;

@@ -271,7 +271,8 @@ Task<Result<void>> run_why(Env env, WhyArguments arguments) {
   request.ns = arguments.ns;
   kubectl::Session session(env, std::move(access), std::move(request));
   SKIFF_CO_TRY(const Subject subject, co_await find_subject(&session, arguments.names));
-  SKIFF_CO_TRY(WhyReport report, co_await explain_subject(&session, &subject, &arguments, std::move(options)));
+  SKIFF_CO_TRY(WhyReport report,
+               co_await explain_subject(&session, &subject, &arguments, std::move(options)));
   const std::string flags = advice_flags(arguments.cluster);
   const std::string this_command =
       "skiff why -n " + cli::shell_word(report.pod.ns) + " " + cli::shell_word(report.pod.name);

@@ -42,8 +42,9 @@ Task<Result<std::string>> use_retained_data(Session* s, RestoreStep* step) {
   if (claim.metadata().annotations()[kStorageProvisioner] != wellknown::local_path::kProvisioner) {
     co_return "volume " + volume + " was deleted";
   }
-  SKIFF_CO_TRY(const auto response, co_await s->get("/api/v1/nodes/" + http::percent_encode(node) + "/proxy/released-volumes",
-                        "application/json"));
+  SKIFF_CO_TRY(const auto response, co_await s->get("/api/v1/nodes/" + http::percent_encode(node) +
+                                                        "/proxy/released-volumes",
+                                                    "application/json"));
   if (response.status != 200) {
     co_return "failed to ask node " + node + " for the data of volume " + volume + ": " +
         client::error_from_response(response.status, response.body).message;

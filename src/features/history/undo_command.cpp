@@ -288,7 +288,9 @@ Task<Result<void>> undo_deletion(Session* s, UndoOptions options, RestoreStep ow
                                  const EarlierState* state, UndoReport* report) {
   const api::Resource& r = *owner_step.resource;
   const UndoScope scope = r.namespaced ? UndoScope::session_namespace : UndoScope::everything;
-  SKIFF_CO_TRY(const Dependents dependents, co_await find_dependents(s, api::object_meta(owner_step.before).uid(), scope, state->revision));
+  SKIFF_CO_TRY(const Dependents dependents,
+               co_await find_dependents(s, api::object_meta(owner_step.before).uid(), scope,
+                                        state->revision));
   std::vector<RestoreStep> steps = plan_restore(dependents.deleted, dependents.replacements);
   steps.push_back(std::move(owner_step));
   const std::span<RestoreStep> all_steps(steps);
@@ -372,8 +374,9 @@ Task<Result<void>> undo_namespace(Session* s, UndoOptions options, UndoReport* r
   if (live.error) co_return *live.error;
   SKIFF_CO_TRY(const ResourceObject deleted, co_await deleted_namespace(s, revision));
   if (deleted.resource != nullptr) {
-    SKIFF_CO_TRY(Dependents cluster_scoped, co_await find_dependents(s, api::object_meta(deleted.object).uid(),
-                                   UndoScope::cluster_scoped, revision));
+    SKIFF_CO_TRY(Dependents cluster_scoped,
+                 co_await find_dependents(s, api::object_meta(deleted.object).uid(),
+                                          UndoScope::cluster_scoped, revision));
     earlier.warnings += cluster_scoped.warnings;
     std::ranges::move(cluster_scoped.deleted, std::back_inserter(earlier.objects));
     std::ranges::move(cluster_scoped.replacements, std::back_inserter(live.objects));

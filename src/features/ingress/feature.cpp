@@ -59,7 +59,8 @@ Task<Result<void>> remove_builtin_objects(client::Client* client) {
   const std::vector<Document<Crd>> crds = gateway_crds();
   for (const Document<Crd>& crd : crds) {
     const auto spec = crd->spec();
-    const Result<client::List> list = co_await client->list(client::Ref{spec.group(), spec.versions()[0].name(), spec.names().plural()}, first_page);
+    const Result<client::List> list = co_await client->list(
+        client::Ref{spec.group(), spec.versions()[0].name(), spec.names().plural()}, first_page);
     if (!list || !list->items.empty()) continue;
     const client::Ref ref = client::resources::kCustomResourceDefinitions.of(crd.json());
     SKIFF_CO_CHECK(co_await remove_builtin_object(client, ref, is_builtin_crd));

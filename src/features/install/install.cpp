@@ -201,7 +201,8 @@ Task<Result<void>> check_node_ready(Env env, std::string data_dir) {
   selector.data_dir = data_dir;
   SKIFF_CO_TRY(const auto client, co_await cli::make_member_client(env, selector));
   const client::Resource<api::corev1::Node> nodes(*client);
-  SKIFF_CO_TRY(const auto node, co_await nodes.get(api::NamespacedName{"", process::NodeRecord::read(data_dir).node_name}));
+  SKIFF_CO_TRY(const auto node, co_await nodes.get(api::NamespacedName{
+                                    "", process::NodeRecord::read(data_dir).node_name}));
   const auto ready = api::find_condition(node->status(), "Ready");
   if (ready.status() != "True") co_return unavailable(ready.message());
   co_return Result<void>();

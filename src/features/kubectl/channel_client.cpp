@@ -37,7 +37,8 @@ Task<Result<std::unique_ptr<ChannelClient>>> ChannelClient::open(Session* s, std
   auto upgrade = [s, path](http::Headers headers) {
     return request_upgrade(s, path, std::move(headers));
   };
-  SKIFF_CO_TRY(auto socket, co_await http::WebSocket::connect(s->env, std::move(upgrade), std::move(protocol)));
+  SKIFF_CO_TRY(auto socket,
+               co_await http::WebSocket::connect(s->env, std::move(upgrade), std::move(protocol)));
   auto state = std::make_unique<State>(s->env, std::move(socket));
   co_return std::unique_ptr<ChannelClient>(new ChannelClient(std::move(state)));
 }

@@ -40,7 +40,8 @@ Task<void> collect_replaced_images(Env env, cli::LocalCluster cluster, client::H
     if (env.clock->now() < due) continue;
     std::vector<std::string> nodes(running->begin(), running->end());
     std::ranges::sort(nodes, std::greater(), cli::node_number);
-    const Result<commands::PruneResult> pruned = co_await commands::prune_cluster_images(client, nodes, commands::PruneScope::replaced);
+    const Result<commands::PruneResult> pruned =
+        co_await commands::prune_cluster_images(client, nodes, commands::PruneScope::replaced);
     due = pruned && !pruned->any_in_use ? TimePoint::max() : env.clock->now() + backoff.next();
     if (!pruned) {
       log::warn("up", "failed to remove replaced images; retrying", {{"error", pruned.error()}});

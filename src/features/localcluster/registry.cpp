@@ -197,7 +197,8 @@ Task<Result<void>> LocalRegistry::authorize(Call* call) {
     co_return Error{Code::forbidden, "this registry must be addressed as localhost"};
   }
   SKIFF_CO_CHECK(check_not_relayed(call->request));
-  const std::optional<uid_t> uid = co_await env_.blocking->run([connection = *call->request.connection] { return cli::peer_uid(connection); });
+  const std::optional<uid_t> uid = co_await env_.blocking->run(
+      [connection = *call->request.connection] { return cli::peer_uid(connection); });
   if (uid && (*uid == 0 || *uid == owner_ || *uid == ::geteuid())) co_return Result<void>();
   co_return Error{Code::forbidden, "only the cluster's owner and root can use this registry"};
 }
@@ -245,7 +246,8 @@ Task<Result<void>> LocalRegistry::get_blob(Call* call, std::string hex, std::str
   SKIFF_CO_CHECK(co_await call->exchange->start(std::move(head)));
   for (off_t at = 0; at < size;) {
     std::string piece(kBlobChunk, '\0');
-    const ssize_t n = co_await env_.blocking->run([&] { return ::pread(fd.get(), piece.data(), piece.size(), at); });
+    const ssize_t n = co_await env_.blocking->run(
+        [&] { return ::pread(fd.get(), piece.data(), piece.size(), at); });
     if (n <= 0) co_return Error{Code::internal, "failed to read the blob"};
     at += n;
     piece.resize(static_cast<std::size_t>(n));
@@ -290,7 +292,8 @@ Task<Result<void>> LocalRegistry::prune(Call* call) {
   const auto digests = split_nonempty<std::string>(call->request.body, "\n");
   const RegistryPrune wanted{{digests.begin(), digests.end()}, !call->request.query.has("all")};
   // The pool's only thread also stores the manifests.
-  SKIFF_CO_TRY(const std::int64_t count, co_await env_.blocking->run([&] { return prune_registry(directory_, wanted); }));
+  SKIFF_CO_TRY(const std::int64_t count,
+               co_await env_.blocking->run([&] { return prune_registry(directory_, wanted); }));
   call->exchange->respond(http::Response::text(200, std::to_string(count)));
   co_return Result<void>();
 }
@@ -315,7 +318,8 @@ Task<Result<std::uint64_t>> LocalRegistry::append_body(Call* call, std::string p
     }
     size += data.size();
     if (size > kMaxBlobBytes) co_return Error{Code::too_large, "the blob exceeds 16 GiB"};
-    SKIFF_CO_CHECK(co_await env_.blocking->run([&] { return files::write_all(fd.get(), data, path); }));
+    SKIFF_CO_CHECK(
+        co_await env_.blocking->run([&] { return files::write_all(fd.get(), data, path); }));
   }
   co_return size;
 }
@@ -346,7 +350,8 @@ Task<Result<void>> LocalRegistry::upload(Call* call) {
   } else if (request.method == http::Method::put || request.query.has("digest")) {
     std::erase(uploads_, id);
     const std::string hex = digest_digits(request.query.get("digest"));
-    SKIFF_CO_CHECK(co_await env_.blocking->run([&] { return commit_upload(path, hex, directory_ + "/blobs/" + hex); }));
+    SKIFF_CO_CHECK(co_await env_.blocking->run(
+        [&] { return commit_upload(path, hex, directory_ + "/blobs/" + hex); }));
     response = created(call->location("blobs"), hex);
   } else {
     response.status = request.method == http::Method::get ? 204 : 202;

@@ -143,7 +143,10 @@ Task<Result<http::Response>> RegistryLogins::respond(const http::Request* reques
     co_return Error{Code::forbidden, "only the cluster's nodes can ask for logins"};
   }
   SKIFF_CO_TRY(const auto image, runtime::ImageReference::parse(request->query.get("image")));
-  SKIFF_CO_TRY(const FoundLogins found, co_await helpers_.run(image.name(), 2 * kHelperTimeout, [image]() -> Result<FoundLogins> { return find_logins(image); }));
+  SKIFF_CO_TRY(const FoundLogins found, co_await helpers_.run(image.name(), 2 * kHelperTimeout,
+                                                              [image]() -> Result<FoundLogins> {
+                                                                return find_logins(image);
+                                                              }));
   for (const Error& problem : found.problems) {
     log::warn("up", "failed to read a registry login", {{"error", problem}});
   }

@@ -248,7 +248,8 @@ Task<Result<void>> ServiceProxy::check_peer(const TcpSocket* outside) {
   connection.peer_port = peer.port();
   connection.local_address = outside->local_endpoint(ec).address().to_string();
   connection.local_port = outside->local_endpoint(ec).port();
-  const std::optional<uid_t> uid = co_await env_.blocking->run([connection] { return cli::peer_uid(connection); });
+  const std::optional<uid_t> uid =
+      co_await env_.blocking->run([connection] { return cli::peer_uid(connection); });
   if (uid && (*uid == 0 || *uid == owner_ || *uid == ::geteuid())) co_return Result<void>();
   co_return Error{Code::forbidden, "only the cluster's owner and root can use this port"};
 }
@@ -263,7 +264,8 @@ Task<Result<void>> ServiceProxy::connect(Connection* connection) {
   SKIFF_CO_TRY(const client::ObjectPtr service, co_await client_->get(ref));
   SKIFF_CO_TRY(const tcp::endpoint to,
                endpoint_of_service(api::corev1::Service(service->root()), name.port));
-  SKIFF_CO_TRY(connection->inside, co_await init_client_.connect(to.address().to_string(), to.port()));
+  SKIFF_CO_TRY(connection->inside,
+               co_await init_client_.connect(to.address().to_string(), to.port()));
   co_return Result<void>();
 }
 

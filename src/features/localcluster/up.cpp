@@ -254,7 +254,8 @@ Task<Result<void>> add_standard_class(client::HttpClient* client, std::vector<st
   Value storage_class = wellknown::local_path_class();
   const auto metadata = api::edit<api::storagev1::StorageClass>(storage_class).metadata();
   metadata.set_name("standard").clear_annotations();  // local-path remains the default
-  const auto created = co_await client->create(client::Ref{"storage.k8s.io", "v1", "storageclasses"}, std::move(storage_class));
+  const auto created = co_await client->create(
+      client::Ref{"storage.k8s.io", "v1", "storageclasses"}, std::move(storage_class));
   if (!created && created.error().code != Code::already_exists) co_return created.error();
   co_return Result<void>();
 }
@@ -408,7 +409,8 @@ Task<Result<void>> up(Env env, UpArguments requested, const ClusterLock* held) {
   const TimePoint start_time = env.clock->now();
   const SupervisorStart start{
       {requested.given.contains("port"), requested.given.contains("registry-port")}, held};
-  const Result<void> ready = co_await unless_interrupted(env, reconcile_cluster(env, cluster, before, settings, start));
+  const Result<void> ready =
+      co_await unless_interrupted(env, reconcile_cluster(env, cluster, before, settings, start));
   if (!ready) {
     const bool ended = cluster.supervisor() == 0 && ready.error().code != Code::canceled;
     const Result<void> undone =

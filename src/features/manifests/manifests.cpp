@@ -105,7 +105,8 @@ Task<void> ManifestController::run() {
   std::vector<std::string> watched;
   Backoff backoff(kInitialRetry, kResyncPeriod);
   for (;;) {
-    ManifestFiles scan_result = co_await env_.blocking->run([directories = options_.directories] { return read_manifests(directories); });
+    ManifestFiles scan_result = co_await env_.blocking->run(
+        [directories = options_.directories] { return read_manifests(directories); });
     if (options_.ignored) {
       std::erase_if(scan_result.files, [&](const auto& f) { return options_.ignored(f.path); });
     }
@@ -130,14 +131,16 @@ Task<void> ManifestController::run() {
 
 Task<void> ManifestController::save_record(const ManifestRecord* record) {
   if (options_.record.empty()) co_return;
-  const Result<void> written = co_await env_.blocking->run([path = options_.record, copy = *record] { return copy.write(path); });
+  const Result<void> written = co_await env_.blocking->run(
+      [path = options_.record, copy = *record] { return copy.write(path); });
   if (!written)
     log::warn("manifests", "failed to save the list of applied manifests",
               {{"error", written.error()}});
 }
 
 Task<bool> ManifestController::sync_files(ManifestFiles scan_result) {
-  const ManifestRecord before = co_await env_.blocking->run([path = options_.record] { return ManifestRecord::read(path); });
+  const ManifestRecord before =
+      co_await env_.blocking->run([path = options_.record] { return ManifestRecord::read(path); });
   const std::vector<std::string> removed = removed_manifests(before, scan_result);
   if (scan_result.files.empty() && removed.empty()) {
     addons_.clear();
@@ -312,7 +315,8 @@ Task<Result<void>> ManifestController::sync_file(const ManifestFile* file) {
 Task<Result<registry::ItemPtr>> ManifestController::fetch(ManifestObject object) {
   registry::Target target{resource_of(object), object.ns, object.name, ""};
   if (!target.resource) co_return registry::ItemPtr();
-  Result<registry::ItemPtr> item = co_await registry_.fetch(std::move(target), registry::ListOptions());
+  Result<registry::ItemPtr> item =
+      co_await registry_.fetch(std::move(target), registry::ListOptions());
   if (!item && item.error().code == Code::not_found) co_return registry::ItemPtr();
   co_return item;
 }

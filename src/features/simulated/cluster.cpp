@@ -1,6 +1,7 @@
 // The embeddable in-memory control plane (skiff/simulated/cluster.hpp).
 #include "skiff/simulated/cluster.hpp"
 #include "skiff/api/views/meta.hpp"
+#include "skiff/base/log.hpp"
 #include "skiff/registry/direct_client.hpp"
 
 namespace skiff::simulated {
@@ -88,7 +89,10 @@ struct Cluster::State {
     client = std::make_unique<registry::DirectClient>(*registry, registry::master_user("skiff"));
   }
 
-  Task<void> close() { co_await store->close(); }
+  Task<void> close() {
+    const Result<void> closed = co_await store->close();
+    if (!closed) log::warn("simulated", "failed to close the store", {{"error", closed.error()}});
+  }
 
   void start_components() {
     components = std::make_unique<Components>(env, *client, options);

@@ -99,7 +99,8 @@ void Pool::use_tls(std::shared_ptr<const TlsContext> created) {
 
 // Reading the system's CAs is slow, so it runs off the event loop, at the first HTTPS request.
 Task<Result<void>> Pool::make_tls() {
-  auto created = co_await env.blocking->run([settings = options.tls] { return TlsContext::for_client(settings); });
+  auto created = co_await env.blocking->run(
+      [settings = options.tls] { return TlsContext::for_client(settings); });
   if (!created) co_return created.error();
   if (!tls) use_tls(std::move(*created));
   co_return Result<void>{};
@@ -140,8 +141,9 @@ void Pool::release_connection(const std::string& origin, std::unique_ptr<Stream>
 
 Task<Result<std::vector<Endpoint>>> Pool::look_up(Url url) {
   if (is_numeric(url.host)) co_return resolve(url.host, url.port);
-  co_return co_await lookups.run(url.host + ":" + std::to_string(url.port), IsolatedCalls::kNoLimit,
-                            [host = url.host, port = url.port] { return resolve(host, port); });
+  co_return co_await lookups.run(
+      url.host + ":" + std::to_string(url.port), IsolatedCalls::kNoLimit,
+      [host = url.host, port = url.port] { return resolve(host, port); });
 }
 
 Task<Result<std::unique_ptr<Stream>>> Pool::connect_tcp(Url url) {
@@ -328,8 +330,8 @@ Task<Result<ClientResponse>> Client::request(ClientRequest request) {
   SKIFF_CO_TRY(Url url, Url::parse(request.url));
   Result<Prepared> prepared = prepare(pool_->options, std::move(url), request);
   if (!prepared) co_return annotate_with_request(request, prepared.error());
-  auto response = co_await with_optional_timeout(*pool_->env.clock, request.timeout,
-                                    perform_buffered(pool_, &*prepared, request.max_body));
+  auto response = co_await with_optional_timeout(
+      *pool_->env.clock, request.timeout, perform_buffered(pool_, &*prepared, request.max_body));
   if (!response) co_return annotate_with_request(request, response.error());
   co_return response;
 }
@@ -338,7 +340,8 @@ Task<Result<std::unique_ptr<ResponseStream>>> Client::stream(ClientRequest reque
   SKIFF_CO_TRY(Url url, Url::parse(request.url));
   Result<Prepared> prepared = prepare(pool_->options, std::move(url), request);
   if (!prepared) co_return annotate_with_request(request, prepared.error());
-  auto response = co_await with_optional_timeout(*pool_->env.clock, request.timeout, perform(pool_, &*prepared));
+  auto response = co_await with_optional_timeout(*pool_->env.clock, request.timeout,
+                                                 perform(pool_, &*prepared));
   if (!response) co_return annotate_with_request(request, response.error());
   co_return std::unique_ptr<ResponseStream>(std::move(*response));
 }

@@ -240,9 +240,10 @@ class RemoteHandler::RemoteStream final : public ByteStream {
 
 Task<Result<ByteStream*>> RemoteHandler::RemoteExchange::upgrade(Headers headers) {
   begin_response();
-  const Result<void> sent = co_await send([headers = std::move(headers)](ConnectionSide& c) mutable {
-    c.write(c.upgrade(std::move(headers)));
-  });
+  const Result<void> sent =
+      co_await send([headers = std::move(headers)](ConnectionSide& c) mutable {
+        c.write(c.upgrade(std::move(headers)));
+      });
   if (!sent) {
     responded_ = sent.error().code != Code::bad_request;  // HTTP/2 refuses without responding
     co_return sent.error();

@@ -142,17 +142,12 @@ void ServerLoop::trim_heap() {
   ::malloc_trim(0);
 }
 
-Task<Result<void>> ServerLoop::wait_for_earlier() {
-  co_await earlier_deadline.wait();
-  co_return Result<void>{};
-}
-
 Task<void> ServerLoop::sweep() {
   for (;;) {
     while (next_deadline == TimePoint::max()) co_await earlier_deadline.wait();
     const Duration wait = next_deadline - env.clock->now();
     if (wait > Duration::zero()) {
-      co_await with_timeout(*env.clock, wait, std::string(), wait_for_earlier());
+      co_await race(earlier_deadline.wait(), env.clock->sleep_for(wait));
     }
     const TimePoint now = env.clock->now();
     if (now < next_deadline) continue;
@@ -165,9 +160,8 @@ Task<void> ServerLoop::sweep() {
   }
 }
 
-Task<Result<void>> ServerLoop::wait_until_empty() {
+Task<void> ServerLoop::wait_until_empty() {
   while (!connections.empty()) co_await slot_free.wait();
-  co_return Result<void>{};
 }
 
 ServerLoop::ServerLoop(Env e, Handler& h, ServerOptions o)
@@ -209,7 +203,7 @@ Task<void> ServerLoop::stop(Duration grace) {
   }
   for (const auto& [connection, owner] : connections) connection->stop();
   if (!connections.empty() && grace > Duration::zero()) {
-    co_await with_timeout(*env.clock, grace, std::string(), wait_until_empty());
+    co_await race(wait_until_empty(), env.clock->sleep_for(grace));
   }
   for (const auto& [connection, owner] : connections) connection->cancel();
   co_await wait_until_empty();

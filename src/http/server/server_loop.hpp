@@ -35,8 +35,7 @@ class ServerLoop : public ServerCore {
   Task<void> reap();
   void trim_heap();
   Task<void> sweep();
-  Task<Result<void>> wait_for_earlier();
-  Task<Result<void>> wait_until_empty();
+  Task<void> wait_until_empty();
 
   std::unique_ptr<asio::posix::stream_descriptor> acceptor_;
   std::vector<ServerLoop*> peers_;

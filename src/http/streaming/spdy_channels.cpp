@@ -59,7 +59,8 @@ class SpdyChannels final : public SpdyClient {
   }
 
   Task<void> close() override {
-    co_await send(Encoder::go_away(last_stream_), std::string());
+    // The peer may have disconnected already.
+    (void)co_await send(Encoder::go_away(last_stream_), std::string());
     bytes_->finish();
   }
 

@@ -36,7 +36,9 @@ std::map<std::string, std::string> sockets_in(const std::string& directory) {
 }  // namespace
 
 Task<Result<void>> PluginWatcher::register_plugin(std::string socket, PluginEntry* known) {
-  SKIFF_CO_TRY(const std::string response, co_await grpc::call(env_, socket, "/pluginregistration.Registration/GetInfo", "", kTimeout));
+  SKIFF_CO_TRY(
+      const std::string response,
+      co_await grpc::call(env_, socket, "/pluginregistration.Registration/GetInfo", "", kTimeout));
   SKIFF_CO_TRY(const auto info, grpc::Fields::read(response));
   Plugin plugin{info.text(1), info.text(2), info.text(3), info.texts(4)};
   if (plugin.endpoint.empty()) plugin.endpoint = socket;
@@ -48,8 +50,9 @@ Task<Result<void>> PluginWatcher::register_plugin(std::string socket, PluginEntr
   }
   grpc::Message status;
   status.number(1, accepted ? 1 : 0).text(2, accepted ? "" : accepted.error().message);
-  const auto acknowledged = co_await grpc::call(env_, socket, "/pluginregistration.Registration/NotifyRegistrationStatus",
-                 status.take(), kTimeout);
+  const auto acknowledged =
+      co_await grpc::call(env_, socket, "/pluginregistration.Registration/NotifyRegistrationStatus",
+                          status.take(), kTimeout);
   if (!acknowledged)
     log::debug("kubelet", "failed to notify plugin of its registration status",
                {{"error", acknowledged.error()}});

@@ -20,7 +20,8 @@ Task<Result<TokenRequestPtr>> request_token(client::Client* client, PodPtr pod,
   const std::string& account = pod->spec().service_account_name();
   const client::Ref ref =
       client::resources::kServiceAccounts.at(pod->ns(), account.empty() ? "default" : account);
-  SKIFF_CO_TRY(ObjectPtr response, co_await client->create(ref.sub("token"), std::move(request).release()));
+  SKIFF_CO_TRY(ObjectPtr response,
+               co_await client->create(ref.sub("token"), std::move(request).release()));
   co_return TokenRequestPtr(std::move(response));
 }
 

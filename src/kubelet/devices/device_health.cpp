@@ -37,7 +37,8 @@ Task<void> DeviceHealth::listen(std::string driver, std::string socket, std::uin
     return it != watches_.end() && it->second == generation;
   };
   while (is_current()) {
-    auto stream = co_await grpc::open_stream(env_, socket, "/v1alpha1.DRAResourceHealth/NodeWatchResources", "");
+    auto stream = co_await grpc::open_stream(env_, socket,
+                                             "/v1alpha1.DRAResourceHealth/NodeWatchResources", "");
     while (stream && is_current()) {
       const auto report = co_await (*stream)->next();
       if (!report || !*report) break;

@@ -226,8 +226,9 @@ Task<Result<void>> DeviceManager::allocate_resource(PodPtr pod, std::string cont
   Message container_request;
   for (const std::string& id : ids) container_request.item(1, id);
   const std::string socket = resources_.at(resource).socket;
-  const auto reply = co_await grpc::call(env_, socket, "/v1beta1.DevicePlugin/Allocate",
-                 Message().item(1, container_request.take()).take(), kDevicePluginTimeout);
+  const auto reply =
+      co_await grpc::call(env_, socket, "/v1beta1.DevicePlugin/Allocate",
+                          Message().item(1, container_request.take()).take(), kDevicePluginTimeout);
   DeviceAllocation* allocation = find(uid, container, resource);
   if (allocation == nullptr) co_return Error{Code::canceled, "the pod was deleted"};
   const auto fields = reply ? Fields::read(*reply) : reply.error();
@@ -256,11 +257,13 @@ Task<Result<DeviceEdits>> DeviceManager::allocate(PodPtr pod, std::string contai
       Message ids;
       for (const std::string& id : allocation->ids) ids.item(1, id);
       const std::string socket = resources_.at(resource).socket;
-      const auto ready = co_await grpc::call(env_, socket, "/v1beta1.DevicePlugin/PreStartContainer", ids.take(),
-                                kDevicePluginTimeout);
+      const auto ready =
+          co_await grpc::call(env_, socket, "/v1beta1.DevicePlugin/PreStartContainer", ids.take(),
+                              kDevicePluginTimeout);
       if (!ready) co_return annotate(ready.error(), "PreStartContainer failed");
     }
-    const std::vector<Value> cdi = co_await env_.blocking->run([] { return read_cdi_directories(); });
+    const std::vector<Value> cdi =
+        co_await env_.blocking->run([] { return read_cdi_directories(); });
     SKIFF_CO_CHECK(add_response(reply, cdi, out));
   }
   co_return out;

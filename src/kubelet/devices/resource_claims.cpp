@@ -149,8 +149,8 @@ Task<Result<Ptr<resourcev1::ResourceClaim>>> DraManager::read_claim(PodPtr pod,
           fmt::format("ResourceClaim {} was not created for pod {}", name, pod->name()));
     }
     // A claim is reserved for a pod that names its node, wherever its devices are.
-    const Result<void> matched = co_await check_node_selector(&client_, options_.node_name,
-                                        (*claim)->status().allocation().node_selector());
+    const Result<void> matched = co_await check_node_selector(
+        &client_, options_.node_name, (*claim)->status().allocation().node_selector());
     if (!matched)
       co_return annotate(matched.error(), "failed to use ResourceClaim " + name + " on this node");
   }
@@ -211,8 +211,9 @@ Task<Result<void>> DraManager::call(std::string driver, std::string method,
     const Claim& claim = claims_.at(uid);
     request.item(1, Message().text(1, claim.ns).text(2, uid).text(3, claim.name).take());
   }
-  const auto response = co_await grpc::call(env_, endpoint.socket, "/" + endpoint.service + "/" + method,
-                                 request.take(), kDraDriverTimeout);
+  const auto response =
+      co_await grpc::call(env_, endpoint.socket, "/" + endpoint.service + "/" + method,
+                          request.take(), kDraDriverTimeout);
   if (!response) co_return annotate(response.error(), method);
   SKIFF_CO_TRY(const Fields fields, Fields::read(*response));
   SKIFF_CO_TRY(const grpc::Strings results, fields.map(1));
@@ -292,7 +293,8 @@ Task<Result<DeviceEdits>> DraManager::edits(PodPtr pod, std::string container) {
     }
   }
   if (names.empty()) co_return out;
-  const std::vector<Value> documents = co_await env_.blocking->run([] { return read_cdi_directories(); });
+  const std::vector<Value> documents =
+      co_await env_.blocking->run([] { return read_cdi_directories(); });
   for (const std::string& id : names) SKIFF_CO_CHECK(add_cdi_device(documents, id, out));
   co_return out;
 }

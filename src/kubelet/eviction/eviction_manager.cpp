@@ -88,9 +88,10 @@ Task<void> EvictionManager::run() {
 }
 
 Task<Signals> EvictionManager::read_signals() {
-  co_return co_await env_.blocking->run([root = options_.root_dir, images = runtime_.info().image_directory] {
-    return measure_signals(root, images);
-  });
+  co_return co_await env_.blocking->run(
+      [root = options_.root_dir, images = runtime_.info().image_directory] {
+        return measure_signals(root, images);
+      });
 }
 
 Task<void> EvictionManager::synchronize() {
@@ -162,7 +163,8 @@ Task<void> EvictionManager::enforce_storage_limits() {
       return measure_pod_storage(*pod, directory, volumes, logs);
     };
     // A scan that takes longer is used by the next check.
-    const Result<PodStorageUsage> measured = co_await calls_.run("limits " + pod->uid(), kScanTimeout, std::move(measure));
+    const Result<PodStorageUsage> measured =
+        co_await calls_.run("limits " + pod->uid(), kScanTimeout, std::move(measure));
     PodStorageUsage usage = measured ? *measured : PodStorageUsage();
     const std::string sandbox = worker->sandbox();
     const Result<runtime::SandboxDiskUsage> in_runtime = co_await runtime_.disk_usage(sandbox);
@@ -196,7 +198,8 @@ Task<sys::TreeUsage> EvictionManager::directory_usage(PodPtr pod) {
     return sys::TreeUsage{a.bytes + b.bytes + pod_file_bytes(directory), a.files + b.files};
   };
   // No limit: the largest pod must not be overlooked, and the scan enters no other file system.
-  const Result<sys::TreeUsage> usage = co_await calls_.run("usage " + pod->uid(), IsolatedCalls::kNoLimit, std::move(measure));
+  const Result<sys::TreeUsage> usage =
+      co_await calls_.run("usage " + pod->uid(), IsolatedCalls::kNoLimit, std::move(measure));
   co_return usage ? *usage : sys::TreeUsage();
 }
 

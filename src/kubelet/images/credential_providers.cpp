@@ -143,8 +143,10 @@ Task<Result<runtime::Keyring>> CredentialProviders::run_plugin(const CredentialP
   program.environment = provider->environment;
   program.input = api::to_json(request.json());
   // The program's own limit does not cover one that cannot be loaded or killed.
-  SKIFF_CO_TRY(const sys::ProgramResult result, co_await plugins_.run(key_of({provider->name, account.key, image}), program.timeout + 10s,
-                              [program] { return sys::run_program(program); }));
+  SKIFF_CO_TRY(
+      const sys::ProgramResult result,
+      co_await plugins_.run(key_of({provider->name, account.key, image}), program.timeout + 10s,
+                            [program] { return sys::run_program(program); }));
   SKIFF_CO_TRY(const Value document, read_response(*provider, result));
   const CredentialProviderResponse response(document);
   const std::string scope = scope_of(response, image);

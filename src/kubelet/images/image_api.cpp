@@ -68,7 +68,8 @@ Task<void> send_layer(BlockingPool* blocking, runtime::ImageService* images, htt
                               names.substr(std::min(slash + 1, names.size()))};
   runtime::ImageStore* store = images->store();
   if (store == nullptr) co_return exchange->respond(http::Response::text(404, "no such layer\n"));
-  const auto opened = co_await store->open_compressed(std::move(layer), std::string(request.query.get("image")));
+  const auto opened =
+      co_await store->open_compressed(std::move(layer), std::string(request.query.get("image")));
   if (!opened) {
     exchange->respond(http::Response::text(404, opened.error().message + "\n"));
     co_return;

@@ -366,7 +366,8 @@ Task<Result<void>> NodeReporter::write_status() {
     status.edit().addresses().add().json().set("$patch", "replace");
     Document<corev1::Node> patch;
     patch.edit().set_status(std::move(status));
-    SKIFF_CO_CHECK(co_await nodes_.patch(key_, api::PatchType::strategic, std::move(patch), "status"));
+    SKIFF_CO_CHECK(
+        co_await nodes_.patch(key_, api::PatchType::strategic, std::move(patch), "status"));
   }
   status_written_ = now;
   co_return Result<void>();

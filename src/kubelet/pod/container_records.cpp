@@ -199,10 +199,11 @@ Task<void> ContainerRecords::read_termination_messages() {
 }
 
 Task<api::Document<corev1::Pod>> ContainerRecords::restore() {
-  const Result<Value> checkpoint = co_await ctx_.env.blocking->run([path = pod_directory() + kCheckpointFile]() -> Result<Value> {
-    SKIFF_TRY(const std::string json, files::read(path));
-    return api::parse_json(json);
-  });
+  const Result<Value> checkpoint = co_await ctx_.env.blocking->run(
+      [path = pod_directory() + kCheckpointFile]() -> Result<Value> {
+        SKIFF_TRY(const std::string json, files::read(path));
+        return api::parse_json(json);
+      });
   api::Document<corev1::Pod> pod(*pod_);
   if (checkpoint) {
     const corev1::PodStatus saved(*checkpoint);
@@ -262,9 +263,10 @@ Task<void> ContainerRecords::save() {
       .set_container_statuses(current->container_statuses())
       .set_ephemeral_container_statuses(current->ephemeral_container_statuses());
   lists.edit().json().set(kRestartsKey, std::move(restarts));
-  const Result<void> written = co_await ctx_.env.blocking->run([directory = pod_directory(), json = api::to_json(lists.json()), durable] {
-    return write_checkpoint(directory, json, durable);
-  });
+  const Result<void> written = co_await ctx_.env.blocking->run(
+      [directory = pod_directory(), json = api::to_json(lists.json()), durable] {
+        return write_checkpoint(directory, json, durable);
+      });
   if (written) {
     saved_states_ = std::move(states);
   } else {

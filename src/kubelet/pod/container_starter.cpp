@@ -144,11 +144,13 @@ Task<std::optional<PullError>> ContainerStarter::mount_image_volumes(std::string
       co_return PullError{kCreateError, "image volumes require the built-in container runtime",
                           TimePoint::max()};
     }
-    const auto outcome = co_await race_for(ctx_.puller.ensure_volume(pod, name, volume), pod_.wait_ending());
+    const auto outcome =
+        co_await race_for(ctx_.puller.ensure_volume(pod, name, volume), pod_.wait_ending());
     if (!outcome) co_return PullError{"ContainerCreating", "", TimePoint::max()};
     if (!outcome->image) co_return outcome->problem;
     const runtime::Image& image = *outcome->image;
-    const Result<void> mounted = co_await ctx_.volumes.mount_image(pod, volume, image.id, image.layers);
+    const Result<void> mounted =
+        co_await ctx_.volumes.mount_image(pod, volume, image.id, image.layers);
     if (!mounted) {
       co_return PullError{kCreateError, mounted.error().message,
                           ctx_.env.clock->now() + kStartRetryDelay};
@@ -183,7 +185,8 @@ Task<Result<runtime::ContainerConfig>> ContainerStarter::make_config(PodPtr pod,
   const corev1::Container container = find_container(*pod, name);
   EnvironmentSources sources = ctx_.sources(sandbox_.ip(), sandbox_.second_ip());
   sources.max_bytes = environments_.reserve(name);
-  const Result<Environment> environment = co_await make_environment(pod, name, std::move(sources), &ctx_.objects);
+  const Result<Environment> environment =
+      co_await make_environment(pod, name, std::move(sources), &ctx_.objects);
   if (!environment) co_return report_failure(name, kConfigError, environment.error());
   auto config = container_config(*pod, container, image, *environment, ctx_.options);
   if (!config) co_return report_failure(name, kConfigError, config.error());
@@ -284,8 +287,8 @@ Task<Result<void>> ContainerStarter::create_and_start(std::string name, runtime:
   pod_.event("Normal", "Created", "Container created", name);
   containers_.add(name, *id, attempt);
   resize_.set_actuated(container);
-  const Result<void> started =
-      co_await measure_runtime(ctx_.env, "start_container", await_runtime_call(name, ctx_.runtime.start_container(*id)));
+  const Result<void> started = co_await measure_runtime(
+      ctx_.env, "start_container", await_runtime_call(name, ctx_.runtime.start_container(*id)));
   lock.reset();
   count_started_container(ctx_.env, *pod, name);
   co_await link_log(name);
@@ -300,7 +303,8 @@ Task<void> ContainerStarter::link_log(std::string name) {
   const auto sandbox = ctx_.runtime.sandbox_status(sandbox_.id());
   const auto container = containers_.newest(name);
   if (!sandbox || !container || container->log_path.empty()) co_return;
-  const Result<void> linked = co_await ctx_.env.blocking->run([&] { return link_container_log(ctx_.options, sandbox->config, *container); });
+  const Result<void> linked = co_await ctx_.env.blocking->run(
+      [&] { return link_container_log(ctx_.options, sandbox->config, *container); });
   if (!linked)
     pod_.log_warning("failed to link a container log for log collectors", linked.error());
 }

@@ -54,7 +54,8 @@ Task<void> ContainerStopper::stop(Target target, Duration grace, Turns turns) {
   for (Backoff delays(1s, 10s);;) {
     const TimePoint start = clock.now();
     if (with_hook) {
-      const Result<void> done = co_await run_hook(&pod_, container, hook, id, sandbox_.probe_address(), grace);
+      const Result<void> done =
+          co_await run_hook(&pod_, container, hook, id, sandbox_.probe_address(), grace);
       if (!done)
         pod_.event("Warning", "FailedPreStopHook", "PreStopHook failed: " + done.error().message);
       with_hook = !done && done.error().reason == runtime::kRuntimeFailed;

@@ -38,7 +38,9 @@ Task<Result<void>> run_hook(ManagedPod* pod, corev1::Container container,
   const Context& ctx = pod->context();
   const bool has_timeout = timeout > Duration(0);
   if (hook.has_exec()) {
-    SKIFF_CO_TRY(const runtime::ExecResult result, co_await ctx.runtime.exec_sync(id, api::to_vector(hook.exec().command()), timeout));
+    SKIFF_CO_TRY(
+        const runtime::ExecResult result,
+        co_await ctx.runtime.exec_sync(id, api::to_vector(hook.exec().command()), timeout));
     if (result.exit_code == 0) co_return Result<void>();
     // As upstream, the output stays out of Events: it may contain secrets.
     co_return unavailable(fmt::format("command exited with {}", result.exit_code));

@@ -15,7 +15,8 @@ Task<Result<void>> PodVolumes::set_up() {
     co_return invalid(fmt::format("the pod's projected volumes have {} sources; the limit is {}",
                                   sources, kMaxSources));
   }
-  co_return co_await ctx_.volumes.set_up(pod_.ptr(), ctx_.sources(sandbox_.ip(), sandbox_.second_ip()));
+  co_return co_await ctx_.volumes.set_up(pod_.ptr(),
+                                         ctx_.sources(sandbox_.ip(), sandbox_.second_ip()));
 }
 
 Task<void> PodVolumes::wait_abandoned() {
@@ -107,7 +108,8 @@ Task<void> PodVolumes::refresh_loop() {
   while (refresh_ == Refresh::running) {
     co_await race(pod_.refresh_trigger().wait(next), wait_for_clock_jump());
     const std::size_t set_up_before = ctx_.volumes.count_set_up(pod_->uid());
-    const Result<void> refreshed = co_await contain(ctx_.env, "kubelet", pod_->key().to_string(), set_up());
+    const Result<void> refreshed =
+        co_await contain(ctx_.env, "kubelet", pod_->key().to_string(), set_up());
     if (refreshed) {
       // A container may be waiting for the volume.
       const bool added = ctx_.volumes.count_set_up(pod_->uid()) > set_up_before;

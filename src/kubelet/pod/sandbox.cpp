@@ -95,7 +95,8 @@ Task<Result<std::string>> PodSandbox::runtime_handler() {
 }
 
 Task<Result<runtime::SandboxConfig>> PodSandbox::make_config() {
-  const sys::ResolvConf host_dns = co_await ctx_.env.blocking->run([] { return sys::read_resolv_conf(); });
+  const sys::ResolvConf host_dns =
+      co_await ctx_.env.blocking->run([] { return sys::read_resolv_conf(); });
   auto config = sandbox_config(*pod_, ctx_.options, attempt_);
   if (!config) co_return config.error();
   PodDns dns = pod_dns(*pod_, ctx_.options, host_dns);
@@ -127,7 +128,8 @@ Task<Result<void>> PodSandbox::run() {
   SKIFF_CO_CHECK(co_await ctx_.env.blocking->run(std::move(create_logs)));
   SKIFF_CO_TRY(runtime::SandboxConfig config, co_await make_config());
   count_started_pod(ctx_.env, *pod_);
-  SKIFF_CO_TRY(id_, co_await measure_runtime(ctx_.env, "run_podsandbox", ctx_.runtime.run_sandbox(std::move(config))));
+  SKIFF_CO_TRY(id_, co_await measure_runtime(ctx_.env, "run_podsandbox",
+                                             ctx_.runtime.run_sandbox(std::move(config))));
   if (host_network) co_return Result<void>();
   const Result<void> attached = co_await attach_network();
   if (attached) co_return attached;
@@ -146,7 +148,9 @@ Task<Result<void>> PodSandbox::attach_network() {
   const auto status = ctx_.runtime.sandbox_status(id_);
   if (!status) co_return unavailable("the sandbox no longer exists");
   SKIFF_CO_TRY(const network::Bandwidth bandwidth, bandwidth_of(*pod_));
-  SKIFF_CO_TRY(const network::PodAddress address, co_await ctx_.network->attach(network::Sandbox{id_, status->netns_path, bandwidth, pod_.ptr().object()}));
+  SKIFF_CO_TRY(const network::PodAddress address,
+               co_await ctx_.network->attach(
+                   network::Sandbox{id_, status->netns_path, bandwidth, pod_.ptr().object()}));
   SKIFF_CO_CHECK(co_await enforce_network_policies(address));
   set_address(address);
   co_return Result<void>();

@@ -134,9 +134,10 @@ StaticPods::Manifests StaticPods::read_directory(const std::string& directory,
 
 Task<void> StaticPods::read_manifests() {
   if (options_.static_pods.empty()) co_return;
-  manifests_ = co_await env_.blocking->run([directory = options_.static_pods, node = options_.node_name] {
-    return read_directory(directory, node);
-  });
+  manifests_ =
+      co_await env_.blocking->run([directory = options_.static_pods, node = options_.node_name] {
+        return read_directory(directory, node);
+      });
   for (const std::string& text : options_.builtin_pods) {
     Result<api::Document<corev1::Pod>> pod = static_pod(text, options_.node_name);
     if (pod) {

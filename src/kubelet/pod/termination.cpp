@@ -7,9 +7,10 @@ namespace skiff::kubelet {
 
 Task<void> PodWorker::load_checkpoints() {
   PodLifecycle& lifecycle = pod_.lifecycle();
-  Result<TerminalState> state = co_await ctx_.env.blocking->run([&root = ctx_.options.root_dir, uid = pod_->uid()] {
-    return read_terminal_state(root, uid);
-  });
+  Result<TerminalState> state =
+      co_await ctx_.env.blocking->run([&root = ctx_.options.root_dir, uid = pod_->uid()] {
+        return read_terminal_state(root, uid);
+      });
   if (state) {
     lifecycle.restore(std::move(*state));
   } else if (state.error().code != Code::not_found) {
@@ -24,10 +25,10 @@ Task<void> PodWorker::load_checkpoints() {
 }
 
 Task<void> PodWorker::save_terminal_state() {
-  const Result<void> written = co_await ctx_.env.blocking->run([&root = ctx_.options.root_dir, uid = pod_->uid(),
-                state = pod_.lifecycle().checkpoint()] {
-    return write_terminal_state(root, uid, state);
-  });
+  const Result<void> written = co_await ctx_.env.blocking->run(
+      [&root = ctx_.options.root_dir, uid = pod_->uid(), state = pod_.lifecycle().checkpoint()] {
+        return write_terminal_state(root, uid, state);
+      });
   // The pod is stopped regardless: it may have been evicted because the disk is full.
   if (!written) pod_.log_warning("failed to write the terminal state of a pod", written.error());
 }

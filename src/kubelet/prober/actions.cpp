@@ -63,7 +63,9 @@ Task<Result<void>> connect_and_close(IsolatedCalls* lookups, std::string host, s
   boost::system::error_code is_name;
   asio::ip::make_address(host, is_name);
   if (is_name) {
-    SKIFF_CO_TRY(addresses, co_await lookups->run(host, IsolatedCalls::kNoLimit, [host] { return http::resolve_addresses(host); }));
+    SKIFF_CO_TRY(addresses, co_await lookups->run(host, IsolatedCalls::kNoLimit, [host] {
+      return http::resolve_addresses(host);
+    }));
   }
   Result<void> connected = unavailable(host + " has no address");
   for (const std::string& address : addresses) {
@@ -161,7 +163,9 @@ Task<Result<void>> check_tcp(Clock* clock, IsolatedCalls* lookups,
   SKIFF_CO_TRY(const std::int64_t port, port_of(action.port(), container));
   const std::string host = action.host().empty() ? address : action.host();
   std::string what = "dial tcp " + join_host_port(host, port);
-  co_return co_await with_timeout<void>(*clock, timeout, std::move(what), connect_and_close(lookups, host, static_cast<std::uint16_t>(port)));
+  co_return co_await with_timeout<void>(
+      *clock, timeout, std::move(what),
+      connect_and_close(lookups, host, static_cast<std::uint16_t>(port)));
 }
 
 Task<Result<void>> check_grpc_health(std::string host, std::uint16_t port, std::string service) {
@@ -170,8 +174,9 @@ Task<Result<void>> check_grpc_health(std::string host, std::uint16_t port, std::
   grpc::CallHeaders headers;
   headers.authority = join_host_port(host, port);
   headers.user_agent = "kube-probe/" + api::release().text();
-  const auto response = co_await grpc::call_over_tcp(std::move(socket), std::move(headers), "/grpc.health.v1.Health/Check",
-                          grpc::Message().text(1, service).take());
+  const auto response = co_await grpc::call_over_tcp(std::move(socket), std::move(headers),
+                                                     "/grpc.health.v1.Health/Check",
+                                                     grpc::Message().text(1, service).take());
   if (!response) co_return unavailable("health rpc probe failed: " + response.error().message);
   co_return check_serving(*response);
 }

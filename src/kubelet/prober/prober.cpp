@@ -172,9 +172,11 @@ Task<Result<void>> Prober::probe_http(const ProbeTarget* target, api::corev1::HT
                http_request(action, target->container, target->address, "kube-probe"));
   const TimePoint deadline = env_.clock->now() + timeout;
   const std::string what = "GET " + request.url;
-  SKIFF_CO_TRY(const auto response, co_await with_timeout(*env_.clock, timeout, what, http_get(&http_, std::move(request))));
-  const Result<std::string> body = co_await with_timeout(*env_.clock, std::max<Duration>(deadline - env_.clock->now(), 1ms),
-                              what, read_body_start(response.get()));
+  SKIFF_CO_TRY(const auto response, co_await with_timeout(*env_.clock, timeout, what,
+                                                          http_get(&http_, std::move(request))));
+  const Result<std::string> body =
+      co_await with_timeout(*env_.clock, std::max<Duration>(deadline - env_.clock->now(), 1ms),
+                            what, read_body_start(response.get()));
   if (!body) co_return inconclusive(body.error().message);  // as upstream, whatever the status
   const int status = response->status();
   if (status < 200 || status >= 400)
@@ -199,7 +201,8 @@ Task<Result<void>> Prober::probe_grpc(const ProbeTarget* target, api::corev1::GR
 Task<Result<void>> Prober::probe_exec(const ProbeTarget* target, api::corev1::ExecAction action,
                                       Duration timeout) {
   SKIFF_CO_TRY(auto command, probe_command(action, target->container));
-  const Result<runtime::ExecResult> result = co_await runtime_.exec_sync(target->id, std::move(command), timeout);
+  const Result<runtime::ExecResult> result =
+      co_await runtime_.exec_sync(target->id, std::move(command), timeout);
   if (!result) {
     if (result.error().code == Code::timeout) {
       co_return unavailable(

@@ -166,7 +166,8 @@ Task<Result<KubeletAuth::UserInfo>> KubeletAuth::identify(const http::Request* r
   }
   api::Document<TokenReview> token_review;
   token_review.edit().spec().set_token(bearer_token(*request));
-  SKIFF_CO_TRY(const auto response, co_await client::Resource<TokenReview>(client_).create(std::move(token_review)));
+  SKIFF_CO_TRY(const auto response,
+               co_await client::Resource<TokenReview>(client_).create(std::move(token_review)));
   const auto status = response->status();
   if (!status.authenticated()) co_return Error{Code::unauthorized, "Unauthorized"};
   out.name = status.user().username();
@@ -188,7 +189,8 @@ Task<Result<bool>> KubeletAuth::is_allowed(UserInfo user, std::string verb,
       .set_resource("nodes")
       .set_subresource(subresource)
       .set_name(options_.node_name);
-  SKIFF_CO_TRY(const auto response, co_await client::Resource<SubjectAccessReview>(client_).create(std::move(access_review)));
+  SKIFF_CO_TRY(const auto response, co_await client::Resource<SubjectAccessReview>(client_).create(
+                                        std::move(access_review)));
   co_return response->status().allowed();
 }
 

@@ -213,9 +213,11 @@ std::string NodeApi::probe_metrics() const {
 
 // Tells `skiff undo` which deleted volumes it can restore, as "NAMESPACE_VOLUME".
 Task<http::Response> NodeApi::released_volumes() {
-  const Result<std::vector<ReleasedVolume>> volumes = co_await storage_.run("list", kVolumeCallTimeout, [dir = options_.storage_dir]() -> Result<std::vector<ReleasedVolume>> {
-    return list_released_volumes(dir);
-  });
+  const Result<std::vector<ReleasedVolume>> volumes =
+      co_await storage_.run("list", kVolumeCallTimeout,
+                            [dir = options_.storage_dir]() -> Result<std::vector<ReleasedVolume>> {
+                              return list_released_volumes(dir);
+                            });
   if (!volumes) co_return error_response(volumes.error());
   Value names = Value::array();
   for (const ReleasedVolume& volume : *volumes) names.push_back(volume.name);

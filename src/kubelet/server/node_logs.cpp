@@ -186,8 +186,8 @@ Task<void> serve_node_log(Env env, std::string root, bool allow_query, const htt
     return std::make_shared<NodeLog>(std::move(found));
   };
   IsolatedCalls calls(env);
-  const Result<std::shared_ptr<NodeLog>> opened = co_await calls.run("open", query ? kJournalTimeout + kLogFileTimeout : kLogFileTimeout,
-                           std::move(open));
+  const Result<std::shared_ptr<NodeLog>> opened = co_await calls.run(
+      "open", query ? kJournalTimeout + kLogFileTimeout : kLogFileTimeout, std::move(open));
   if (!opened) {
     const Code code = opened.error().code;
     const int status = code == Code::not_found ? 404

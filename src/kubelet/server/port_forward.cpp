@@ -74,8 +74,8 @@ Task<void> PortForward::serve(std::vector<std::uint16_t> ports) {
   for (const std::uint16_t port : ports) {
     const std::uint32_t data = channel++, errors = channel++;
     const std::string number{static_cast<char>(port & 0xffU), static_cast<char>(port >> 8U)};
-    co_await link_->write(data, number);
-    co_await link_->write(errors, number);
+    if (!co_await link_->write(data, number)) co_return;
+    if (!co_await link_->write(errors, number)) co_return;
     const Result<ConnectionPtr> connection = new_connection();
     if (!connection) co_return co_await refuse(errors, connection.error().message);
     (*connection)->port = port;
@@ -103,8 +103,9 @@ Task<void> PortForward::serve(std::vector<std::uint16_t> ports) {
 }
 
 Task<void> PortForward::refuse(std::uint32_t channel, std::string reason) {
-  co_await link_->write(channel, std::move(reason));
-  co_await link_->finish(channel);
+  // A broken link ends serve(), and leaves no client to tell.
+  (void)co_await link_->write(channel, std::move(reason));
+  (void)co_await link_->finish(channel);
 }
 
 // Accepts one of the two streams of a connection, and starts forwarding once both are open.
@@ -167,13 +168,16 @@ Task<void> PortForward::forward(ConnectionPtr connection) {
     auto requesting = copy_input(&connection->from_client, &socket, &never);
     co_await race(std::move(responding), std::move(requesting));
   } else {
-    co_await link_->write(errors, "error forwarding port " + std::to_string(connection->port) +
-                                      " to pod: " + dialed.error().message);
+    // A broken link ends serve(), and leaves no client to tell.
+    (void)co_await link_->write(errors, "error forwarding port " +
+                                            std::to_string(connection->port) +
+                                            " to pod: " + dialed.error().message);
   }
   connection->from_client.close();
   connected_.erase(data);
-  co_await link_->finish(data);
-  co_await link_->finish(errors);
+  // The client may have closed these channels already.
+  (void)co_await link_->finish(data);
+  (void)co_await link_->finish(errors);
   if (fixed_ports_ && connected_.empty()) co_await link_->close();
 }
 

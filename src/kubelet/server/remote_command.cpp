@@ -161,10 +161,11 @@ Task<void> RemoteCommand::send_status(CommandStatus status) {
   std::string text = channels_.json_status ? api::to_json(status.json())
                      : succeeded           ? std::string()
                                            : status->message();
-  if (channel && !text.empty()) co_await channels_.link->write(*channel, std::move(text));
+  // If the client has disconnected, nobody is left to tell, and the link must still be closed.
+  if (channel && !text.empty()) (void)co_await channels_.link->write(*channel, std::move(text));
   for (const Role role : {Role::out, Role::err, Role::status}) {
     const auto number = channels_.of(role);
-    if (number) co_await channels_.link->finish(*number);
+    if (number) (void)co_await channels_.link->finish(*number);
   }
   co_await channels_.link->close();
 }

@@ -128,8 +128,9 @@ Task<Result<RemoteChannels>> accept_spdy_channels(Env env, http::Request request
   channels.json_status = version.starts_with("v4");
   const bool resizes = options.tty && (version.starts_with("v4") || version.starts_with("v3"));
   const int count = 1 + int{options.in} + int{options.out} + int{options.err} + int{resizes};
-  const Result<void> opened = co_await with_timeout(*env.clock, kStreamCreationTimeout,
-                                                    "the client's streams", await_streams(&channels, static_cast<std::size_t>(count)));
+  const Result<void> opened =
+      co_await with_timeout(*env.clock, kStreamCreationTimeout, "the client's streams",
+                            await_streams(&channels, static_cast<std::size_t>(count)));
   if (!opened) co_return opened.error();
   co_return channels;
 }

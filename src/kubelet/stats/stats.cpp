@@ -156,9 +156,10 @@ void StatsProvider::set_node_stats(api::Editor<statsapi::NodeStats> out, const N
 
 Task<Value> StatsProvider::summary(bool only_cpu_and_memory) {
   const auto containers = co_await runtime_.container_stats("");
-  const Signals host = co_await env_.blocking->run([root = options_.root_dir, images = runtime_.info().image_directory] {
-    return measure_signals(root, images);
-  });
+  const Signals host = co_await env_.blocking->run(
+      [root = options_.root_dir, images = runtime_.info().image_directory] {
+        return measure_signals(root, images);
+      });
   const auto node_usage = co_await measure_node(host.node);
   const WallTime at = env_.clock->wall();
   std::erase_if(samples_, [&](const auto& s) { return at - s.second.at > kSampleTtl; });

@@ -127,7 +127,8 @@ Task<Result<void>> VolumeManager::prepare_mounts(PodPtr pod, runtime::ContainerC
     SKIFF_CHECK(prepare_nested_mounts(from_api, config));
     return std::move(config.mounts);
   };
-  SKIFF_CO_TRY(container->mounts, co_await isolated(pod->uid() + " mount points " + container->name, std::move(prepare)));
+  SKIFF_CO_TRY(container->mounts, co_await isolated(pod->uid() + " mount points " + container->name,
+                                                    std::move(prepare)));
   co_return Result<void>();
 }
 

@@ -76,8 +76,9 @@ Task<Result<DiskUsage>> CsiDriver::volume_stats(std::string handle, std::string 
   constexpr std::uint64_t kBytes = 1, kInodes = 2;  // VolumeUsage.Unit
   constexpr Duration kStatsTimeout = 3s;            // a scrape is waiting
   std::string request = Message().text(1, handle).text(2, target).text(3, staging).take();
-  SKIFF_CO_TRY(const std::string response, co_await grpc::call(env_, socket_, "/csi.v1.Node/NodeGetVolumeStats", std::move(request),
-                            kStatsTimeout));
+  SKIFF_CO_TRY(const std::string response,
+               co_await grpc::call(env_, socket_, "/csi.v1.Node/NodeGetVolumeStats",
+                                   std::move(request), kStatsTimeout));
   SKIFF_CO_TRY(const Fields fields, Fields::read(response));
   DiskUsage out;
   for (const std::string_view item : fields.items(1)) {
@@ -145,7 +146,8 @@ Task<Result<std::int64_t>> CsiDriver::expand(CsiVolume v, std::string staging, s
   request.text(1, v.handle).text(2, target);
   request.item(3, Message().number(1, static_cast<std::uint64_t>(bytes)).take());
   request.text(4, staging).item(5, encode(v.capability)).map(6, secrets);
-  SKIFF_CO_TRY(const std::string response, co_await call("/csi.v1.Node/NodeExpandVolume", request.take()));
+  SKIFF_CO_TRY(const std::string response,
+               co_await call("/csi.v1.Node/NodeExpandVolume", request.take()));
   SKIFF_CO_TRY(const Fields fields, Fields::read(response));
   co_return static_cast<std::int64_t>(fields.number(1));
 }

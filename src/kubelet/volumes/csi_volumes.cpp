@@ -98,7 +98,8 @@ Task<void> CsiVolumes::release_unmounted(std::string uid, std::string key) {
     return use.first == uid && (key.empty() || use.second == key);
   };
   if (std::ranges::none_of(in_use_, selected)) co_return;
-  const std::vector<CsiCheckpoint> checkpoints = co_await env_.blocking->run([root = options_.root_dir, uid] { return read_csi_checkpoints(root, uid); });
+  const std::vector<CsiCheckpoint> checkpoints = co_await env_.blocking->run(
+      [root = options_.root_dir, uid] { return read_csi_checkpoints(root, uid); });
   const std::size_t released = std::erase_if(in_use_, [&](const auto& use) {
     return selected(use) && std::ranges::count(checkpoints, use.second, &CsiCheckpoint::key) == 0;
   });
@@ -307,7 +308,8 @@ Task<Result<void>> CsiVolumes::stage(MountPtr mount, std::shared_ptr<CsiDriver> 
   };
   SKIFF_CO_TRY(const bool first, co_await env_.blocking->run(std::move(write)));
   if (checkpoint.staging.empty()) co_return Result<void>();
-  const Result<void> staged = co_await driver->stage(mount->volume, checkpoint.staging, std::move(secret));
+  const Result<void> staged =
+      co_await driver->stage(mount->volume, checkpoint.staging, std::move(secret));
   if (!staged && first && is_final_csi_error(staged.error())) {
     // Nothing was staged, so there is nothing to undo.
     auto remove = [&] {
@@ -347,7 +349,9 @@ Task<Result<void>> CsiVolumes::mount(MountPtr mount, std::shared_ptr<CsiDriver> 
   }
   const bool always = pod->spec().security_context().fs_group_change_policy() !=
                       corev1::PodFSGroupChangePolicy::kOnRootMismatch;
-  co_return co_await ownership_.run(target, kVolumeCallTimeout, [target, group, always] { return apply_fs_group(target, group, always); });
+  co_return co_await ownership_.run(target, kVolumeCallTimeout, [target, group, always] {
+    return apply_fs_group(target, group, always);
+  });
 }
 
 namespace {
@@ -377,8 +381,9 @@ Task<Result<void>> CsiVolumes::expand_volume(MountPtr mount, ClaimPtr claim, Vol
   }
   if (!repeats || env_.clock->now() >= mount->expand_after) {
     SKIFF_CO_TRY(Strings secret, co_await read_secret(mount->expand_secret));
-    const Result<std::int64_t> grown = co_await driver->expand(mount->volume, mount->checkpoint.staging,
-                                    mount->checkpoint.target, size->value(), std::move(secret));
+    const Result<std::int64_t> grown =
+        co_await driver->expand(mount->volume, mount->checkpoint.staging, mount->checkpoint.target,
+                                size->value(), std::move(secret));
     if (grown) {
       co_return co_await report_expansion(claim, "", "", desired_size);
     }
@@ -431,7 +436,8 @@ Task<Result<void>> CsiVolumes::report_expansion(ClaimPtr claim, std::string stat
     status.allocated_resource_statuses().set("storage", state);
   }
   const client::Resource<corev1::PersistentVolumeClaim> claims(client_);
-  const auto written = co_await claims.patch(claim->key(), api::PatchType::merge, std::move(patch), "status");
+  const auto written =
+      co_await claims.patch(claim->key(), api::PatchType::merge, std::move(patch), "status");
   co_return written ? Result<void>() : written.error();
 }
 
@@ -444,7 +450,8 @@ Task<std::optional<DiskUsage>> CsiVolumes::usage(std::string uid, std::string ta
   if (!mount) co_return std::nullopt;
   const auto driver = drivers_.find(mount->checkpoint.driver);
   if (!driver || !(*driver)->has_capability(CsiCapability::stats)) co_return DiskUsage();
-  const Result<DiskUsage> stats = co_await (*driver)->volume_stats(mount->checkpoint.handle, mount->checkpoint.staging, target);
+  const Result<DiskUsage> stats =
+      co_await (*driver)->volume_stats(mount->checkpoint.handle, mount->checkpoint.staging, target);
   co_return stats ? *stats : DiskUsage();
 }
 
@@ -453,7 +460,8 @@ Task<std::optional<DiskUsage>> CsiVolumes::usage(std::string uid, std::string ta
 Task<Result<void>> CsiVolumes::defer_unstage(CsiCheckpoint checkpoint) {
   checkpoint.uid = "unstage-" + pki::sha256_hex(checkpoint.key()).substr(0, 32);
   checkpoint.target.clear();
-  SKIFF_CO_CHECK(co_await env_.blocking->run([&] { return write_csi_checkpoint(options_.root_dir, checkpoint); }));
+  SKIFF_CO_CHECK(co_await env_.blocking->run(
+      [&] { return write_csi_checkpoint(options_.root_dir, checkpoint); }));
   if (!checkpoint.attachment.empty()) in_use_.emplace(checkpoint.uid, checkpoint.key());
   deferred_unstages_.insert(checkpoint.uid);
   deferred_.notify_all();
@@ -475,7 +483,8 @@ Task<void> CsiVolumes::run() {
 }
 
 Task<Result<void>> CsiVolumes::unpublish_all(std::string uid) {
-  const std::vector<CsiCheckpoint> checkpoints = co_await env_.blocking->run([root = options_.root_dir, uid] { return read_csi_checkpoints(root, uid); });
+  const std::vector<CsiCheckpoint> checkpoints = co_await env_.blocking->run(
+      [root = options_.root_dir, uid] { return read_csi_checkpoints(root, uid); });
   Result<void> result;
   for (const CsiCheckpoint& checkpoint : checkpoints) {
     const auto mount = std::make_shared<Mount>();

@@ -125,7 +125,8 @@ Task<void> LocalVolumes::restrict_storage() {
     return errno_error(errno, "failed to set the mode of " + dir);
   };
   IsolatedCalls calls(env_);
-  const Result<void> done = co_await calls.run("chmod", IsolatedCalls::kNoLimit, std::move(restrict));
+  const Result<void> done =
+      co_await calls.run("chmod", IsolatedCalls::kNoLimit, std::move(restrict));
   if (!done)
     log::warn("kubelet", "local users may be able to read volumes", {{"error", done.error()}});
 }
@@ -150,7 +151,8 @@ Task<void> LocalVolumes::check_directories() {
       }
       return changed;
     };
-    const Result<std::vector<VolumePtr>> changed = co_await storage_.run("check all", kVolumeCallTimeout, std::move(compare));
+    const Result<std::vector<VolumePtr>> changed =
+        co_await storage_.run("check all", kVolumeCallTimeout, std::move(compare));
     // A hung directory must not hide the state of the others, so then each gets its own call.
     for (const VolumePtr& volume : changed ? *changed : live) queue_->add(volume->key());
   }
@@ -160,11 +162,13 @@ Task<Result<std::vector<ReleasedVolume>>> LocalVolumes::list_unreferenced(Offlin
   auto list = [dir = options_.storage_dir]() -> Result<std::vector<ReleasedVolume>> {
     return list_released_volumes(dir);
   };
-  SKIFF_CO_TRY(std::vector<ReleasedVolume> released, co_await storage_.run("list", kVolumeCallTimeout, std::move(list)));
+  SKIFF_CO_TRY(std::vector<ReleasedVolume> released,
+               co_await storage_.run("list", kVolumeCallTimeout, std::move(list)));
   if (released.empty()) co_return released;
   // The cache can be behind, for example until the watch notices that a snapshot was restored.
-  const auto current = co_await with_timeout(*env_.clock, kCacheSyncTimeout, "listing PersistentVolumes",
-                              volumes_.uncached().list("", on_node(options_.node_name)));
+  const auto current =
+      co_await with_timeout(*env_.clock, kCacheSyncTimeout, "listing PersistentVolumes",
+                            volumes_.uncached().list("", on_node(options_.node_name)));
   if (!current && offline == Offline::fail) co_return current.error();
   const auto referenced = referenced_names(current ? current->items : volumes_.list());
   std::erase_if(released, [&](const ReleasedVolume& v) { return referenced.contains(v.name); });
@@ -174,9 +178,10 @@ Task<Result<std::vector<ReleasedVolume>>> LocalVolumes::list_unreferenced(Offlin
 Task<bool> LocalVolumes::purge(std::string released_name) {
   // A PersistentVolume may have appeared since the caller listed the data.
   if (referenced_names(volumes_.list()).contains(released_name)) co_return false;
-  const Result<void> removed = co_await storage_.run("purge " + released_name, kPurgeTimeout, [dir = options_.storage_dir, released_name] {
-    return purge_released_volume(dir, released_name);
-  });
+  const Result<void> removed = co_await storage_.run(
+      "purge " + released_name, kPurgeTimeout, [dir = options_.storage_dir, released_name] {
+        return purge_released_volume(dir, released_name);
+      });
   if (!removed) {
     log::warn("kubelet", "failed to remove the retained data of a deleted volume",
               {{"volume", released_name}, {"error", removed.error()}});
@@ -213,7 +218,9 @@ Task<void> LocalVolumes::expire() {
   co_await volumes_.wait_synced();
   for (;;) {
     const std::uint64_t seen = changes_;
-    const Result<void> finished = co_await storage_.run("finish purges", kPurgeTimeout, [dir = options_.storage_dir] { return finish_purges(dir); });
+    const Result<void> finished =
+        co_await storage_.run("finish purges", kPurgeTimeout,
+                              [dir = options_.storage_dir] { return finish_purges(dir); });
     if (!finished) {
       log::warn("kubelet", "failed to remove the retained data of deleted volumes",
                 {{"error", finished.error()}});
@@ -263,7 +270,9 @@ Task<Result<client::Outcome>> LocalVolumes::sync_directory(VolumePtr volume) {
                   path = host_volume_path(options_, *volume)]() -> Result<DirectoryState> {
     return restore_directory(storage, *volume, path);
   };
-  SKIFF_CO_TRY(const DirectoryState state, co_await storage_.run("restore " + volume->uid(), kVolumeCallTimeout, std::move(restore)));
+  SKIFF_CO_TRY(
+      const DirectoryState state,
+      co_await storage_.run("restore " + volume->uid(), kVolumeCallTimeout, std::move(restore)));
   client::Outcome outcome;
   if (state.restore_failed) outcome.requeue_after = kDirectoryCheckPeriod;
   if (state.missing == is_marked_missing(*volume) && !state.created) co_return outcome;
@@ -290,7 +299,8 @@ Task<Result<client::Outcome>> LocalVolumes::release(VolumePtr volume) {
     auto work = [storage = options_.storage_dir, volume, retain] {
       return release_volume(storage, *volume, retain);
     };
-    SKIFF_CO_CHECK(co_await storage_.run("release " + volume->uid(), kVolumeCallTimeout, std::move(work)));
+    SKIFF_CO_CHECK(
+        co_await storage_.run("release " + volume->uid(), kVolumeCallTimeout, std::move(work)));
   }
   wake_expiry();
   client::Outcome outcome;

@@ -147,15 +147,19 @@ Task<Result<void>> VolumeManager::admit_claim(PodPtr pod, corev1::Volume source,
   // A pod keeps its volume across restarts and reboots, even if labels or owners have changed. The
   // record names the volume, because the claim can be replaced by one that is bound to another.
   const std::string record = pod_directory(pod->uid()) + "/admitted-volumes/" + volume->uid();
-  SKIFF_CO_TRY(const bool admitted, co_await isolated(pod->uid() + " find " + record, [record]() -> Result<bool> { return ::access(record.c_str(), F_OK) == 0; }));
+  SKIFF_CO_TRY(const bool admitted,
+               co_await isolated(pod->uid() + " find " + record, [record]() -> Result<bool> {
+                 return ::access(record.c_str(), F_OK) == 0;
+               }));
   if (!admitted) {
     if (source.has_ephemeral() && api::controller_of(*claim).uid() != pod->uid()) {
       co_return invalid("the pod does not own its ephemeral PVC " + key.to_string());
     }
-    const Result<void> matched = co_await check_node_selector(&client_, options_.node_name,
-                                        volume->spec().node_affinity().required());
+    const Result<void> matched = co_await check_node_selector(
+        &client_, options_.node_name, volume->spec().node_affinity().required());
     if (!matched) co_return annotate(matched.error(), "NodeAffinity check failed");
-    SKIFF_CO_CHECK(co_await isolated(pod->uid() + " save " + record, [record] { return make_directory(record, 0700, -1); }));
+    SKIFF_CO_CHECK(co_await isolated(pod->uid() + " save " + record,
+                                     [record] { return make_directory(record, 0700, -1); }));
   }
   constexpr auto kOnePod = corev1::PersistentVolumeAccessMode::kReadWriteOncePod;
   const bool exclusive = claim->spec().access_modes().contains(kOnePod) ||
@@ -176,11 +180,13 @@ Task<Result<DiskUsage>> VolumeManager::measure(std::string uid, std::string path
     const std::optional<DiskUsage> reported = co_await csi_->usage(uid, path);
     if (reported) co_return *reported;
   }
-  co_return co_await calls_.run("measure " + path, kMeasureTimeout, [path]() -> Result<DiskUsage> { return read_disk_usage(path); });
+  co_return co_await calls_.run("measure " + path, kMeasureTimeout,
+                                [path]() -> Result<DiskUsage> { return read_disk_usage(path); });
 }
 
 Task<void> VolumeManager::measure_into(std::string uid, std::string path, DiskUsage* out) {
-  const Result<DiskUsage> disk = co_await with_timeout(*env_.clock, kMeasureTimeout, path, measure(uid, path));
+  const Result<DiskUsage> disk =
+      co_await with_timeout(*env_.clock, kMeasureTimeout, path, measure(uid, path));
   if (disk) *out = *disk;
 }
 
@@ -211,7 +217,8 @@ Task<Result<std::string>> VolumeManager::set_up_local(PodPtr pod, VolumePtr volu
   const auto spec = volume->spec();
   const std::string pod_path =
       volume_directory(root_, pod->uid(), VolumeType::local) + volume->name();
-  SKIFF_CO_TRY(const std::string disk, co_await isolated("find disk " + path.str(), [path] { return find_disk(path.str()); }));
+  SKIFF_CO_TRY(const std::string disk, co_await isolated("find disk " + path.str(),
+                                                         [path] { return find_disk(path.str()); }));
   if (!disk.empty()) {
     // Pods that use one disk share this call, so it is formatted once.
     std::string type = spec.local().fs_type();
@@ -221,9 +228,10 @@ Task<Result<std::string>> VolumeManager::set_up_local(PodPtr pod, VolumePtr volu
     };
     SKIFF_CO_CHECK(co_await isolated("format " + disk, std::move(format)));
   }
-  co_return co_await isolated(pod->uid() + " local " + volume->name(), [pod, volume, path, disk, pod_path, read_only] {
-    return mount_local(*pod, volume->spec(), path.str(), disk, pod_path, read_only);
-  });
+  co_return co_await isolated(
+      pod->uid() + " local " + volume->name(), [pod, volume, path, disk, pod_path, read_only] {
+        return mount_local(*pod, volume->spec(), path.str(), disk, pod_path, read_only);
+      });
 }
 
 Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_claim(PodPtr pod,
@@ -308,7 +316,8 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_host_volume(PodPt
     if (local && is_mounted(path.str())) return Requirement::is_mount_point;
     return creates ? Requirement::none : Requirement::exists;
   };
-  SKIFF_CO_TRY(const Requirement requirement, co_await isolated("prepare " + volume->uid(), std::move(work)));
+  SKIFF_CO_TRY(const Requirement requirement,
+               co_await isolated("prepare " + volume->uid(), std::move(work)));
   if (unused) {
     const Result<void> marked = co_await mark_as_used(&client_, volume);
     // The volume of a running pod can appear unused in the cache of an agent that is offline.

@@ -102,9 +102,10 @@ Task<Result<pki::StubRequest>> PodCertificates::generate_key(std::string ns, std
 Task<Result<PodCertificates::Request>> PodCertificates::create_request(
     PodPtr pod, corev1::PodCertificateProjection source) {
   const corev1::PodSpec pod_spec = pod->spec();
-  SKIFF_CO_TRY(const ObjectPtr account, co_await client_.get(
-      client::resources::kServiceAccounts.at(pod->ns(), pod_spec.service_account_name())));
-  SKIFF_CO_TRY(const ObjectPtr node, co_await client_.get(client::resources::kNodes.at("", pod_spec.node_name())));
+  SKIFF_CO_TRY(const ObjectPtr account, co_await client_.get(client::resources::kServiceAccounts.at(
+                                            pod->ns(), pod_spec.service_account_name())));
+  SKIFF_CO_TRY(const ObjectPtr node,
+               co_await client_.get(client::resources::kNodes.at("", pod_spec.node_name())));
   SKIFF_CO_TRY(pki::StubRequest stub, co_await generate_key(pod->ns(), source.key_type()));
 
   api::Document<PodCertificateRequest> request;
@@ -129,8 +130,9 @@ Task<Result<PodCertificates::Request>> PodCertificates::create_request(
     spec.set_max_expiration_seconds(source.max_expiration_seconds());
   if (!source.user_annotations().empty())
     spec.set_unverified_user_annotations(source.user_annotations());
-  SKIFF_CO_TRY(const ObjectPtr created, co_await client_.create(client::ref_of<PodCertificateRequest>().in(pod->ns()),
-                                 std::move(request).release()));
+  SKIFF_CO_TRY(const ObjectPtr created,
+               co_await client_.create(client::ref_of<PodCertificateRequest>().in(pod->ns()),
+                                       std::move(request).release()));
   co_return Request{created->name(), std::move(stub.key_pem),
                     env_.clock->now() + kCertificateRequestLifetime, 0};
 }
@@ -138,7 +140,8 @@ Task<Result<PodCertificates::Request>> PodCertificates::create_request(
 Task<Result<void>> PodCertificates::poll(std::string ns, Credential* credential) {
   ++credential->request->polls;
   const std::string name = credential->request->name;
-  const Result<ObjectPtr> object = co_await client_.get(client::ref_of<PodCertificateRequest>().at(ns, name));
+  const Result<ObjectPtr> object =
+      co_await client_.get(client::ref_of<PodCertificateRequest>().at(ns, name));
   if (!object) {
     if (object.error().code == Code::not_found) credential->request.reset();
     co_return object.error();

@@ -217,8 +217,10 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_one(
     co_return ready;
   }
   if (type == VolumeType::nfs) {
-    SKIFF_CO_TRY(ready.path, co_await set_up_nfs(pod, volume.name(),
-                               nfs_share(volume.nfs(), api::absent<api::ListView<std::string>>())));
+    SKIFF_CO_TRY(
+        ready.path,
+        co_await set_up_nfs(pod, volume.name(),
+                            nfs_share(volume.nfs(), api::absent<api::ListView<std::string>>())));
     co_return ready;
   }
   ready = from_spec(*pod, volume);
@@ -231,7 +233,8 @@ Task<Result<VolumeManager::ReadyVolume>> VolumeManager::set_up_one(
   } else if (type == VolumeType::host_path) {
     const auto source = volume.host_path();
     // `pod` keeps the view valid.
-    SKIFF_CO_CHECK(co_await isolated("hostPath " + source.type().str() + " " + source.path(), [pod, source] { return ensure_host_path(source); }));
+    SKIFF_CO_CHECK(co_await isolated("hostPath " + source.type().str() + " " + source.path(),
+                                     [pod, source] { return ensure_host_path(source); }));
   } else {
     SKIFF_CO_CHECK(co_await set_up_from_api(pod, volume, sources, budget));
   }
@@ -468,7 +471,8 @@ Error VolumeManager::unsupported_source(api::View source) {
 Task<Result<std::string>> VolumeManager::set_up_nfs(PodPtr pod, std::string volume,
                                                     NfsShare share) {
   const std::string path = volume_directory(root_, pod->uid(), VolumeType::nfs) + volume;
-  SKIFF_CO_CHECK(co_await isolated(pod->uid() + " nfs " + volume, [share, path] { return mount_nfs(share, path); }));
+  SKIFF_CO_CHECK(co_await isolated(pod->uid() + " nfs " + volume,
+                                   [share, path] { return mount_nfs(share, path); }));
   co_return path;
 }
 
@@ -477,7 +481,8 @@ Task<Result<void>> VolumeManager::mount_image(PodPtr pod, std::string volume, st
   // The path includes the image's ID, because a container that starts later may get a newer image.
   const std::string path =
       pod_directory(pod->uid()) + "/volumes/image/" + volume + "." + image.substr(image.size() / 2);
-  SKIFF_CO_CHECK(co_await env_.blocking->run([path, layers = std::move(layers)] { return mount_layers(path, layers); }));
+  SKIFF_CO_CHECK(co_await env_.blocking->run(
+      [path, layers = std::move(layers)] { return mount_layers(path, layers); }));
   ready_[pod->uid()][volume] = {.path = path, .read_only = true};
   co_return Result<void>();
 }
@@ -486,7 +491,11 @@ Task<Result<std::string>> VolumeManager::read_file(PodPtr pod, std::string volum
                                                    std::string path) {
   const Result<ReadyVolume> found = find_ready(pod->uid(), volume);
   if (!found) co_return Error{Code::not_found, "no container has mounted volume " + volume};
-  SKIFF_CO_TRY(std::string text, co_await isolated("read " + pod->uid() + "/" + volume + "/" + path, [root = found->path, path] { return read_pod_file(root, path, kMaxEnvFile + 1); }));
+  SKIFF_CO_TRY(std::string text, co_await isolated("read " + pod->uid() + "/" + volume + "/" + path,
+                                                   [root = found->path, path] {
+                                                     return read_pod_file(root, path,
+                                                                          kMaxEnvFile + 1);
+                                                   }));
   if (text.size() > kMaxEnvFile) co_return invalid(path + " is longer than 1 MiB");
   co_return text;
 }
@@ -526,11 +535,12 @@ Task<Result<void>> VolumeManager::tear_down(std::string uid) {
   forget(uid);
   // A call in progress could still mount a volume in the directory that is being removed.
   SKIFF_CO_CHECK(co_await calls_.drain(uid + " ", kVolumeCallTimeout));
-  co_return co_await isolated("remove " + uid, [path = pod_directory(uid),
-                 memory = memory_root_ + "/pods/" + uid]() -> Result<void> {
-    SKIFF_CHECK(remove_tree(memory));
-    return remove_tree(path);
-  });
+  co_return co_await isolated(
+      "remove " + uid,
+      [path = pod_directory(uid), memory = memory_root_ + "/pods/" + uid]() -> Result<void> {
+        SKIFF_CHECK(remove_tree(memory));
+        return remove_tree(path);
+      });
 }
 
 Task<std::vector<std::string>> VolumeManager::pods_with_directories() {

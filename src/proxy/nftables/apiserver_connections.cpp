@@ -82,7 +82,8 @@ Task<void> ApiServerConnections::sync(ApiServerPort port) {
   const bool lost = !known_ || !std::ranges::includes(port.live, known_->live);
   known_ = port;
   if (!lost) co_return;
-  const Result<std::size_t> reset = co_await env_.blocking->run([&port] { return reset_stale_connections(port); });
+  const Result<std::size_t> reset =
+      co_await env_.blocking->run([&port] { return reset_stale_connections(port); });
   if (!reset) {
     log::warn("proxy", "failed to reset connections to removed API servers",
               {{"error", reset.error()}});

@@ -300,10 +300,11 @@ Task<void> UserspaceProxy::sync(Frontends wanted, std::set<IpAddress> other_node
     }
   }
   if (requests.empty()) co_return;
-  std::vector<OpenRequest> opened = co_await s.env.blocking->run([kernel_state = s.kernel_state, requests = std::move(requests)]() mutable {
-    open_all(*kernel_state, requests);
-    return std::move(requests);
-  });
+  std::vector<OpenRequest> opened = co_await s.env.blocking->run(
+      [kernel_state = s.kernel_state, requests = std::move(requests)]() mutable {
+        open_all(*kernel_state, requests);
+        return std::move(requests);
+      });
   for (OpenRequest& o : opened) s.install(o, std::move(wanted.open.at(o.key)));
 }
 

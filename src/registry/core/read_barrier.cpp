@@ -41,9 +41,10 @@ Task<void> ReadBarrier::run_rounds() {
   while ((running_ = std::exchange(next_, nullptr))) {
     // A round that has waited for a slow predecessor still gets time for one attempt.
     const Duration left = running_->created + kBarrierTimeout - env_.clock->now();
-    Result<void> outcome = co_await contain(env_, "registry", "read barrier",
-                with_timeout(*env_.clock, std::max<Duration>(left, 1s), "replication",
-                             confirm(running_->created + kLeaderWait)));
+    Result<void> outcome =
+        co_await contain(env_, "registry", "read barrier",
+                         with_timeout(*env_.clock, std::max<Duration>(left, 1s), "replication",
+                                      confirm(running_->created + kLeaderWait)));
     if (!outcome) outcome = not_current(outcome.error().message);
     running_->outcome.emplace(std::move(outcome));
     running_->ended.notify_all();

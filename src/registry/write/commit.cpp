@@ -123,7 +123,8 @@ Task<void> reserve_quota(Batch* batch, QuotaReservations* reservations) {
         .first->second.add(job.plan.reservations.charges());
   }
   for (auto& entry : *reservations) {
-    const Result<void> stored = co_await entry.second.store(batch->core->authors.of(batch->context));
+    const Result<void> stored =
+        co_await entry.second.store(batch->core->authors.of(batch->context));
     for (PendingWrite& job : batch->jobs) {
       if (!uses_quota(job) || job.write.target.ns != entry.first) continue;
       if (stored) {
@@ -149,7 +150,8 @@ Task<Result<void>> charge_disruption_budget(Batch* batch, PendingWrite* job) {
 
 Task<void> allocate(Core* core, PendingWrite* job) {
   std::vector<std::string> names = job->plan.reservations.taken();
-  const Result<void> allocated = co_await take_allocations(core, names, std::string(keys::tail(job->key)));
+  const Result<void> allocated =
+      co_await take_allocations(core, names, std::string(keys::tail(job->key)));
   if (allocated) {
     job->unused_allocations = std::move(names);
     co_return;

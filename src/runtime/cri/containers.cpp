@@ -127,8 +127,8 @@ Task<Result<std::string>> RuntimeImpl::create_container(std::string sandbox_id,
                   privileged = config.security.privileged] {
     return resolve_host_paths(mounts, devices, privileged);
   };
-  Result<HostPaths> paths = co_await isolated_.run("resolve " + sandbox_id + "/" + config.name, host_path_timeout,
-                                 std::move(resolve));
+  Result<HostPaths> paths = co_await isolated_.run("resolve " + sandbox_id + "/" + config.name,
+                                                   host_path_timeout, std::move(resolve));
   if (!paths && paths.error().code == Code::timeout) {
     co_return annotate(paths.error(), "failed to open the container's volumes");
   }
@@ -171,7 +171,9 @@ Task<Result<std::string>> RuntimeImpl::do_create_container(std::string sandbox_i
   auto work = [context = std::move(context), paths = std::move(paths)] {
     return prepare_container(context, paths);
   };
-  SKIFF_CO_TRY(PreparedContainer prepared, co_await isolated_.run("prepare " + c->status.id, IsolatedCalls::kNoLimit, std::move(work)));
+  SKIFF_CO_TRY(
+      PreparedContainer prepared,
+      co_await isolated_.run("prepare " + c->status.id, IsolatedCalls::kNoLimit, std::move(work)));
   c->plan = std::move(prepared.plan);
   c->state_bytes = prepared.state_bytes;
   c->status.user = prepared.user;
@@ -275,9 +277,9 @@ void RuntimeImpl::finish_exit(const SandboxPtr& sandbox, const ContainerPtr& con
 }
 
 Task<void> RuntimeImpl::kill_remaining(SandboxPtr sandbox, std::string container_id) {
-  auto killed = co_await clean_up("kill " + container_id, [group = container_cgroup(sandbox->status.config, container_id), cgroups = cgroups_] {
-    return cgroups->kill(group);
-  });
+  auto killed = co_await clean_up("kill " + container_id,
+                                  [group = container_cgroup(sandbox->status.config, container_id),
+                                   cgroups = cgroups_] { return cgroups->kill(group); });
   if (!killed) {
     log::warn("runtime", "failed to kill remaining container processes",
               {{"container", container_id}, {"error", killed.error()}});

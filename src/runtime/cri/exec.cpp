@@ -194,7 +194,8 @@ Task<Result<ExecResult>> RuntimeImpl::exec_sync(std::string id, std::vector<std:
   stdio.push_back(std::move(out.write));
   stdio.push_back(std::move(err.write));
   std::string program = command.front();
-  auto started = co_await start_exec(*found, std::move(command), protocol::flag_kill_descendants, std::move(stdio));
+  auto started = co_await start_exec(*found, std::move(command), protocol::flag_kill_descendants,
+                                     std::move(stdio));
   if (!started) co_return annotate(started.error(), "failed to exec in container");
   const ScopeExit kill_if_running(
       [&] { kill_exec(*started->shim, started->exec_id, *started->exit_status); });

@@ -212,8 +212,8 @@ Task<Result<void>> RuntimeImpl::list_running(SandboxPtr sandbox, std::set<std::s
   }
   auto shim = sandbox->shim;
   auto request = shim->next_request();
-  auto response =
-      co_await with_timeout(*env_.clock, kShimTimeout, "listing containers", shim->call(request, Frame(Type::list, request).finish()));
+  auto response = co_await with_timeout(*env_.clock, kShimTimeout, "listing containers",
+                                        shim->call(request, Frame(Type::list, request).finish()));
   if (!response) co_return response.error();
   for (const auto& entry : (*response)->entries) {
     if (static_cast<State>(entry->message.number(Tag::state)) == State::exited) continue;
@@ -273,8 +273,9 @@ Task<void> RuntimeImpl::adopt(SandboxPtr sandbox, TimePoint deadline) {
   if (connected) co_return;
   log::warn("runtime", "failed to reconnect to shim; stopping the pod",
             {{"sandbox", id}, {"error", connected.error()}});
-  const Result<void> stopped = co_await with_timeout(*env_.clock, deadline - env_.clock->now(), "stopping the pod",
-                               uninterrupted("stop sandbox", do_stop_sandbox(sandbox)));
+  const Result<void> stopped =
+      co_await with_timeout(*env_.clock, deadline - env_.clock->now(), "stopping the pod",
+                            uninterrupted("stop sandbox", do_stop_sandbox(sandbox)));
   if (!stopped) {
     log::error("runtime", "failed to clean up stopped pod",
                {{"sandbox", id}, {"error", stopped.error()}});
@@ -307,10 +308,13 @@ Task<void> RuntimeImpl::remove_incomplete(std::string id) {
 }
 
 Task<Result<void>> RuntimeImpl::recover() {
-  layout_.netns_dir = co_await env_.blocking->run([wanted = options_.netns_dir, fallback = layout_.netns_dir] {
-    return prepare_netns_directory(wanted, fallback);
-  });
-  SKIFF_CO_TRY(RecoveredState found, co_await env_.blocking->run([layout = layout_] { return open_state_directory(layout); }));
+  layout_.netns_dir =
+      co_await env_.blocking->run([wanted = options_.netns_dir, fallback = layout_.netns_dir] {
+        return prepare_netns_directory(wanted, fallback);
+      });
+  SKIFF_CO_TRY(RecoveredState found, co_await env_.blocking->run([layout = layout_] {
+    return open_state_directory(layout);
+  }));
   overlay_ = found.overlay;
   if (!overlay_) {
     log::warn("runtime",

@@ -284,8 +284,8 @@ Task<Result<void>> RuntimeImpl::stop_shim(SandboxPtr sandbox) {
   if (!shim || !shim->connected()) co_return Result<void>();
   auto request = shim->next_request();
   std::string frame = Frame(Type::shutdown, request).finish();
-  auto response =
-      co_await with_timeout(*env_.clock, kShimTimeout, "stopping the pod's shim", shim->call(request, std::move(frame)));
+  auto response = co_await with_timeout(*env_.clock, kShimTimeout, "stopping the pod's shim",
+                                        shim->call(request, std::move(frame)));
   if (!response && response.error().code == Code::timeout && sandbox->status.shim_pid > 0) {
     log::warn("runtime", "shim did not exit in time; killing it",
               {{"sandbox", sandbox->status.id}});
@@ -326,7 +326,8 @@ Task<Result<void>> RuntimeImpl::do_stop_sandbox(SandboxPtr sandbox) {
 }
 
 Task<Result<void>> RuntimeImpl::limit_all_pods(Resources limits) {
-  co_return co_await env_.blocking->run([cgroups = cgroups_.get(), limits] { return limit_kubepods(*cgroups, limits); });
+  co_return co_await env_.blocking->run(
+      [cgroups = cgroups_.get(), limits] { return limit_kubepods(*cgroups, limits); });
 }
 
 Task<void> RuntimeImpl::update_qos_shares() {
@@ -339,7 +340,8 @@ Task<void> RuntimeImpl::update_qos_shares() {
     }
   }
   if (burstable == burstable_shares_) co_return;
-  const Result<void> set = co_await env_.blocking->run([burstable, cgroups = cgroups_.get()] { return set_qos_shares(*cgroups, burstable); });
+  const Result<void> set = co_await env_.blocking->run(
+      [burstable, cgroups = cgroups_.get()] { return set_qos_shares(*cgroups, burstable); });
   if (set) {
     burstable_shares_ = burstable;
   } else {

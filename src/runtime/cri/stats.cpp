@@ -46,8 +46,9 @@ Task<Result<std::vector<ContainerUsage>>> RuntimeImpl::container_stats(std::stri
 Task<Result<Usage>> RuntimeImpl::sandbox_stats(std::string id) {
   auto sandbox = find_sandbox(id);
   if (!sandbox) co_return sandbox.error();
-  co_return co_await env_.blocking->run([group = pod_cgroup((*sandbox)->status.config), at = env_.clock->wall(),
-               cgroups = cgroups_.get()]() -> Result<Usage> {
+  co_return co_await env_.blocking->run([group = pod_cgroup((*sandbox)->status.config),
+                                         at = env_.clock->wall(),
+                                         cgroups = cgroups_.get()]() -> Result<Usage> {
     SKIFF_TRY(auto stats, cgroups->stats(group));
     return Usage{std::move(stats), at};
   });

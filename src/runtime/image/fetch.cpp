@@ -75,9 +75,8 @@ Task<Result<void>> receive(std::shared_ptr<Fetch> fetch,
                       fmt::format("received more than the expected {} bytes", layer.size)};
     }
     const bool overwrite = std::exchange(truncate, false);
-    auto written = co_await fetch->state->env.blocking->run([path, data = std::move(data), overwrite] {
-      return write_chunk(path, data, overwrite);
-    });
+    auto written = co_await fetch->state->env.blocking->run(
+        [path, data = std::move(data), overwrite] { return write_chunk(path, data, overwrite); });
     if (!written) co_return written.error();
     fetch->record_progress(layer.digest, downloaded_bytes);
     // Keep the partial download, so that the next attempt can resume it.
@@ -104,7 +103,8 @@ Task<Result<void>> download_layer(std::shared_ptr<Fetch> fetch, Descriptor layer
   auto& state = *fetch->state;
   Backoff backoff(500ms, 2s);
   for (int attempt = 1;; ++attempt) {
-    const std::uint64_t downloaded_bytes = co_await state.env.blocking->run([path] { return size_of(path); });
+    const std::uint64_t downloaded_bytes =
+        co_await state.env.blocking->run([path] { return size_of(path); });
     if (layer.size != 0 && downloaded_bytes == layer.size) co_return Result<void>{};
     const std::uint64_t offset =
         layer.size != 0 && downloaded_bytes < layer.size ? downloaded_bytes : 0;
@@ -125,10 +125,12 @@ Task<Result<void>> download_layer(std::shared_ptr<Fetch> fetch, Descriptor layer
 Task<Result<void>> download_from_peers(std::shared_ptr<Fetch> fetch, Descriptor layer,
                                        LayerDigests digests, std::string path) {
   auto& state = *fetch->state;
-  const std::uint64_t downloaded_bytes = co_await state.env.blocking->run([path] { return size_of(path); });
+  const std::uint64_t downloaded_bytes =
+      co_await state.env.blocking->run([path] { return size_of(path); });
   if (layer.size == 0 || downloaded_bytes >= layer.size)
     co_return Error{Code::not_found, "no layer data to request from peers"};
-  auto stream = co_await state.peers(fetch->origin.repository, std::move(digests), downloaded_bytes);
+  auto stream =
+      co_await state.peers(fetch->origin.repository, std::move(digests), downloaded_bytes);
   if (!stream) co_return stream.error();
   auto done = co_await receive(fetch, std::move(*stream), layer, path, downloaded_bytes);
   co_return done;
@@ -213,7 +215,8 @@ Task<void> fetch_layers(std::shared_ptr<Fetch> fetch) {
       fetch->record_progress(layer.digest, layer.size);
       continue;
     }
-    auto got = co_await contain(state.env, "runtime", layer.digest, fetch_layer(fetch, layer, diff_id));
+    auto got =
+        co_await contain(state.env, "runtime", layer.digest, fetch_layer(fetch, layer, diff_id));
     if (got) {
       state.record_unpacked(*got);
       state.origins[diff_id] = fetch->origin;

@@ -131,9 +131,10 @@ Task<Result<std::vector<Image>>> ImageStore::State::import_fd(int fd, std::strin
   for (std::size_t i = 0; i < all_layers.size(); ++i) {
     if (!missing_layers({all_layers[i]}).empty()) wanted.emplace(entry_names[i], all_layers[i]);
   }
-  auto layers = co_await reader.run([archive = *open, target = disk, wanted, limits = options.limits] {
-    return unpack_missing(*archive->archive, target, wanted, limits);
-  });
+  auto layers =
+      co_await reader.run([archive = *open, target = disk, wanted, limits = options.limits] {
+        return unpack_missing(*archive->archive, target, wanted, limits);
+      });
   if (!layers) co_return layers.error();
   for (const auto& l : *layers) record_unpacked(l);
   std::vector<Image> images;
@@ -164,8 +165,9 @@ Task<Result<std::vector<Image>>> ImageStore::import_archive(std::string path, st
   constexpr Duration kOpenTimeout = 1min;
   const std::string prefix = path + " #";
   SKIFF_CO_CHECK(co_await state->imports.drain(prefix, kOpenTimeout));
-  SKIFF_CO_TRY(const std::shared_ptr<UniqueFd> file, co_await state->imports.run(prefix + std::to_string(++state->import_count), kOpenTimeout,
-                                    std::move(open)));
+  SKIFF_CO_TRY(const std::shared_ptr<UniqueFd> file,
+               co_await state->imports.run(prefix + std::to_string(++state->import_count),
+                                           kOpenTimeout, std::move(open)));
   auto images = co_await state->import_fd(file->get(), std::move(name));
   if (!images) co_return annotate(images.error(), path);
   co_return std::move(images);

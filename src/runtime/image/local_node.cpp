@@ -59,9 +59,10 @@ Task<Result<Keyring>> ImageStore::State::host_logins(ImageReference ref) {
 
 Task<void> ImageStore::State::refresh_shared() {
   if (local_node.shared_store.empty()) co_return;
-  auto fresh = co_await env.blocking->run([root = local_node.shared_store, version = shared.version] {
-    return SharedImages::read(root, version);
-  });
+  auto fresh =
+      co_await env.blocking->run([root = local_node.shared_store, version = shared.version] {
+        return SharedImages::read(root, version);
+      });
   if (!fresh) log::warn("runtime", "failed to read the shared images", {{"error", fresh.error()}});
   if (fresh && *fresh) shared = std::move(**fresh);
 }

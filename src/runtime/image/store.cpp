@@ -53,9 +53,10 @@ BlockingPool& ImageStore::State::layer_threads() {
 
 Task<void> ImageStore::State::remove_trees(std::vector<std::string> paths) {
   const auto self = shared_from_this();
-  if (!paths.empty()) co_await layer_threads().run([&paths] {
-    for (const auto& path : paths) remove_tree(path);
-  });
+  if (!paths.empty())
+    co_await layer_threads().run([&paths] {
+      for (const auto& path : paths) remove_tree(path);
+    });
 }
 
 std::vector<std::string> ImageStore::State::missing_layers(
@@ -110,7 +111,8 @@ Task<Result<void>> ImageStore::State::update_index(Edit edit) {
   ImageIndex edited = index;
   auto allowed = edit(edited);
   if (!allowed) co_return allowed.error();
-  auto written = co_await env.blocking->run([target = disk, json = edited.encode()] { return target.write_index(json); });
+  auto written = co_await env.blocking->run(
+      [target = disk, json = edited.encode()] { return target.write_index(json); });
   if (!written) co_return written.error();
   index = std::move(edited);
   co_return Result<void>{};
@@ -295,7 +297,9 @@ Task<Result<void>> ImageStore::open() {
   };
   auto found = co_await state->env.blocking->run(std::move(read));
   if (!found) co_return found.error();
-  SKIFF_CO_TRY(state->local_node, co_await state->env.blocking->run([root = state->options.root] { return LocalNodeSettings::read(root); }));
+  SKIFF_CO_TRY(state->local_node, co_await state->env.blocking->run([root = state->options.root] {
+    return LocalNodeSettings::read(root);
+  }));
   state->index = std::move(found->index);
   state->opened = true;
   if (!found->orphans.empty()) {
@@ -447,9 +451,8 @@ Task<Result<int>> ImageStore::open_compressed(LayerDigests layer, std::string im
   if (!state->may_read_layer(layer.diff_id, reader)) {
     co_return Error{Code::not_found, "this node does not have the layer of that image"};
   }
-  auto opened = co_await state->env.blocking->run([target = state->disk, layer = std::move(layer)] {
-    return target.open_compressed(layer);
-  });
+  auto opened = co_await state->env.blocking->run(
+      [target = state->disk, layer = std::move(layer)] { return target.open_compressed(layer); });
   co_return opened;
 }
 

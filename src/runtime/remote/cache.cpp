@@ -137,7 +137,8 @@ std::string RemoteRuntime::owner_filter(std::uint32_t field) const {
 
 // The lists only tell what to refresh, because an operation may overtake them.
 Task<Result<void>> RemoteRuntime::relist() {
-  SKIFF_CO_TRY(const Reply sandboxes, co_await client_.call("RuntimeService/ListPodSandbox", owner_filter(3), kQueryTimeout));
+  SKIFF_CO_TRY(const Reply sandboxes, co_await client_.call("RuntimeService/ListPodSandbox",
+                                                            owner_filter(3), kQueryTimeout));
   std::set<std::string> stale;
   for (const auto& [id, sandbox] : sandboxes_) {
     if (sandbox.state == SandboxState::ready) stale.insert(id);
@@ -151,7 +152,8 @@ Task<Result<void>> RemoteRuntime::relist() {
   }
   for (const std::string& id : stale) SKIFF_CO_CHECK(co_await refresh_sandbox(id));
 
-  SKIFF_CO_TRY(const Reply containers, co_await client_.call("RuntimeService/ListContainers", owner_filter(4), kQueryTimeout));
+  SKIFF_CO_TRY(const Reply containers, co_await client_.call("RuntimeService/ListContainers",
+                                                             owner_filter(4), kQueryTimeout));
   stale.clear();
   for (const auto& [id, container] : containers_) {
     if (container.state != ContainerState::exited) stale.insert(id);
@@ -203,8 +205,9 @@ Task<std::string> RemoteRuntime::netns_path(std::string sandbox_id) {
 
 // For network statistics. Zero if the runtime's verbose status lacks it.
 Task<int> RemoteRuntime::container_pid(std::string id) {
-  const Result<Reply> reply = co_await client_.call("RuntimeService/ContainerStatus",
-                              grpc::Message().text(1, id).number(2, 1).take(), kQueryTimeout);
+  const Result<Reply> reply =
+      co_await client_.call("RuntimeService/ContainerStatus",
+                            grpc::Message().text(1, id).number(2, 1).take(), kQueryTimeout);
   if (!reply) co_return 0;
   const Result<api::Value> details = api::parse_json(reply->entry(2, "info"));
   co_return details ? static_cast<int>((*details)["pid"].as_int()) : 0;
@@ -244,7 +247,8 @@ Task<void> RemoteRuntime::rotate_logs() {
     const std::vector<ContainerStatus> all = list_containers();
     for (const ContainerStatus& c : all) {
       if (c.state != ContainerState::running || c.log_path.empty()) continue;
-      const Result<bool> renamed = co_await env_.blocking->run([&c, now = env_.clock->wall()] { return rotate_log(c, now); });
+      const Result<bool> renamed = co_await env_.blocking->run(
+          [&c, now = env_.clock->wall()] { return rotate_log(c, now); });
       Result<void> done = renamed ? Result<void>() : renamed.error();
       if (renamed && *renamed) done = co_await reopen_log(c.id);
       if (!done && done.error().reason != kRuntimeUnreachable)
@@ -258,7 +262,8 @@ std::string RemoteRuntime::resources_file(const std::string& id) const {
 }
 
 Task<void> RemoteRuntime::load_resources(std::string id, Resources* resources) {
-  const Result<std::string> text = co_await env_.blocking->run([path = resources_file(id)] { return files::read(path); });
+  const Result<std::string> text =
+      co_await env_.blocking->run([path = resources_file(id)] { return files::read(path); });
   if (!text) co_return;
   if (const auto saved = api::parse_json(*text)) *resources = container_config(*saved).resources;
 }
@@ -266,10 +271,11 @@ Task<void> RemoteRuntime::load_resources(std::string id, Resources* resources) {
 Task<Result<void>> RemoteRuntime::save_resources(std::string id, Resources resources) {
   api::Value saved;
   saved.set("resources", to_value(resources));
-  co_return co_await env_.blocking->run([path = resources_file(id), text = api::to_json(saved)]() -> Result<void> {
-    SKIFF_CHECK(make_directories(path.substr(0, path.rfind('/')), 0711));
-    return write_text(path, text);
-  });
+  co_return co_await env_.blocking->run(
+      [path = resources_file(id), text = api::to_json(saved)]() -> Result<void> {
+        SKIFF_CHECK(make_directories(path.substr(0, path.rfind('/')), 0711));
+        return write_text(path, text);
+      });
 }
 
 void RemoteRuntime::emit(RuntimeEvent::Type type, const std::string& sandbox_id,

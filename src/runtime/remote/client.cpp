@@ -47,8 +47,9 @@ std::optional<WallTime> Reply::time(std::uint32_t field) const {
 
 Task<Result<Reply>> Client::call(const char* method, std::string request, Duration timeout) const {
   constexpr std::size_t kMaxResponse = 16U << 20U;  // as upstream
-  Result<std::string> response = co_await grpc::call(env_, socket_, std::string("/runtime.v1.") + method, std::move(request),
-                            timeout, kMaxResponse);
+  Result<std::string> response =
+      co_await grpc::call(env_, socket_, std::string("/runtime.v1.") + method, std::move(request),
+                          timeout, kMaxResponse);
   if (response) co_return Reply::parse(std::move(*response));
   Error error = response.error();
   // A connection that breaks has no gRPC status.

@@ -41,7 +41,8 @@ class RemoteImages final : public ImageService {
                        ref.find_first_not_of("0123456789abcdef") == std::string::npos;
     const std::string full =
         name && !is_id ? normalize_reference(*name, default_registry_).to_string() : ref;
-    SKIFF_CO_TRY(const Reply reply, co_await client_.call("ImageService/ImageStatus", image_request(full)));
+    SKIFF_CO_TRY(const Reply reply,
+                 co_await client_.call("ImageService/ImageStatus", image_request(full)));
     if (!reply.has(1)) co_return Error{Code::not_found, "image \"" + ref + "\" not found"};
     co_return decode(reply.message(1));
   }
@@ -103,7 +104,8 @@ class RemoteImages final : public ImageService {
     SKIFF_CO_TRY(const api::Value config, co_await client_.details(no_sandbox, "config"));
     const std::string name = config["sandboxImage"].as_string();
     if (name.empty()) co_return std::string();
-    SKIFF_CO_TRY(const Reply reply, co_await client_.call("ImageService/ImageStatus", image_request(name)));
+    SKIFF_CO_TRY(const Reply reply,
+                 co_await client_.call("ImageService/ImageStatus", image_request(name)));
     co_return reply.message(1).text(1);
   }
 
@@ -150,7 +152,8 @@ class RemoteImages final : public ImageService {
     grpc::Message request, credentials;
     credentials.text(1, auth.username).text(2, auth.password).text(5, auth.identity_token);
     request.item(1, grpc::Message().text(1, ref).take()).text(2, credentials.take());
-    SKIFF_CO_TRY(const Reply reply, co_await client_.call("ImageService/PullImage", request.take(), 24h));
+    SKIFF_CO_TRY(const Reply reply,
+                 co_await client_.call("ImageService/PullImage", request.take(), 24h));
     const std::string pulled = reply.text(1);
     SKIFF_CO_TRY(Image image, co_await resolve(pulled));
     if (identities.empty() && !image.access.is_restricted()) co_return image;
@@ -169,9 +172,8 @@ class RemoteImages final : public ImageService {
 
   Task<Result<void>> save() {
     const Mutex::Lock lock = co_await saving_.lock();
-    co_return co_await env_.blocking->run([path = path_, text = api::to_json(records_)] {
-      return files::write_private(path, text);
-    });
+    co_return co_await env_.blocking->run(
+        [path = path_, text = api::to_json(records_)] { return files::write_private(path, text); });
   }
 
   Env env_;

@@ -107,7 +107,8 @@ Task<Result<std::string>> RemoteRuntime::run_sandbox(SandboxConfig config) {
   SKIFF_CO_CHECK(co_await cgroup_thread_.run(std::move(create)));
   grpc::Message request;
   request.item(1, encode_sandbox(config, options_)).text(2, config.runtime_handler);
-  const Result<Reply> reply = co_await client_.call("RuntimeService/RunPodSandbox", request.take(), 2 * Client::kTimeout);
+  const Result<Reply> reply =
+      co_await client_.call("RuntimeService/RunPodSandbox", request.take(), 2 * Client::kTimeout);
   if (!reply) {
     // The caller can only remove a sandbox that this call has left if it is in the cache.
     for (;;) {
@@ -115,7 +116,9 @@ Task<Result<std::string>> RemoteRuntime::run_sandbox(SandboxConfig config) {
       if (listed) break;
       co_await env_.clock->sleep_for(1s);
     }
-    (void)co_await cgroup_thread_.run([cgroups, group = pod_cgroup(config)] { return cgroups->remove(group); });  // fails if another sandbox uses it
+    (void)co_await cgroup_thread_.run([cgroups, group = pod_cgroup(config)] {
+      return cgroups->remove(group);
+    });  // fails if another sandbox uses it
     co_return reply.error();
   }
   const std::string id = reply->text(1);
@@ -171,7 +174,8 @@ Task<Result<void>> RemoteRuntime::limit_all_pods(Resources limits) {
   SandboxConfig any_pod;
   set_cgroup_driver(any_pod, driver);
   SKIFF_CO_TRY(sys::Cgroups* const cgroups, cgroups_of(any_pod));
-  co_return co_await cgroup_thread_.run([cgroups, limits] { return limit_kubepods(*cgroups, limits); });
+  co_return co_await cgroup_thread_.run(
+      [cgroups, limits] { return limit_kubepods(*cgroups, limits); });
 }
 
 Task<void> RemoteRuntime::update_qos_shares(SandboxConfig config) {
@@ -192,7 +196,8 @@ Task<Result<void>> RemoteRuntime::update_sandbox_resources(std::string id, Resou
   SKIFF_CO_TRY(const SandboxStatus sandbox, sandbox_status(id));
   SKIFF_CO_TRY(sys::Cgroups* const cgroups, cgroups_of(sandbox.config));
   // A runtime removes the cgroups of containers that have exited.
-  SKIFF_CO_CHECK(co_await cgroup_thread_.run([&] { return resize_pod_cgroup(*cgroups, sandbox.config, {}, resources); }));
+  SKIFF_CO_CHECK(co_await cgroup_thread_.run(
+      [&] { return resize_pod_cgroup(*cgroups, sandbox.config, {}, resources); }));
   SKIFF_CO_CHECK(co_await save_resources(id, resources));
   SKIFF_CO_CHECK(co_await refresh_sandbox(id));
   co_await update_qos_shares(sandbox.config);
@@ -212,7 +217,8 @@ std::string RemoteRuntime::sub_path_directory(const std::string& sandbox_id,
 
 Task<Result<void>> RemoteRuntime::release_sub_paths(std::string sandbox_id, std::string name) {
   const std::string directory = sub_path_directory(sandbox_id, name);
-  co_return co_await isolated_.run("release " + directory, kVolumeTimeout, [directory] { return unbind_sub_paths(directory); });
+  co_return co_await isolated_.run("release " + directory, kVolumeTimeout,
+                                   [directory] { return unbind_sub_paths(directory); });
 }
 
 Task<Result<std::string>> RemoteRuntime::create_container(std::string sandbox_id,
@@ -231,7 +237,10 @@ Task<Result<std::string>> RemoteRuntime::create_container(std::string sandbox_id
       SKIFF_CO_CHECK(co_await remove_container(id));
   }
   const std::string directory = sub_path_directory(sandbox_id, config.name);
-  SKIFF_CO_TRY(config.mounts, co_await isolated_.run("bind " + directory, kVolumeTimeout, [directory, mounts = config.mounts] { return bind_sub_paths(mounts, directory); }));
+  SKIFF_CO_TRY(config.mounts, co_await isolated_.run("bind " + directory, kVolumeTimeout,
+                                                     [directory, mounts = config.mounts] {
+                                                       return bind_sub_paths(mounts, directory);
+                                                     }));
   SKIFF_CO_TRY(const sys::Cgroups* const cgroups, cgroups_of(sandbox.config));
   const StringMap unified = unified_settings(*cgroups, sandbox.config);
   grpc::Message request;
@@ -239,7 +248,8 @@ Task<Result<std::string>> RemoteRuntime::create_container(std::string sandbox_id
   SandboxConfig pod = sandbox.config;
   pod.privileged |= config.security.privileged;  // an ephemeral container is newer than its sandbox
   request.item(3, encode_sandbox(pod, options_));
-  SKIFF_CO_TRY(const Reply reply, co_await client_.call("RuntimeService/CreateContainer", request.take()));
+  SKIFF_CO_TRY(const Reply reply,
+               co_await client_.call("RuntimeService/CreateContainer", request.take()));
   const std::string id = reply.text(1);
   SKIFF_CO_CHECK(co_await refresh_container(id));
   co_return id;
@@ -261,8 +271,9 @@ Task<Result<void>> RemoteRuntime::stop_container(std::string id, Duration grace)
   if (!container || container->state == ContainerState::exited) co_return Result<void>();
   // A deadline must stay representable, however long the grace period is.
   const Duration wait = std::min<Duration>(grace, 24h) + Client::kTimeout;
-  const Result<Reply> stopped = co_await client_.call("RuntimeService/StopContainer",
-                   grpc::Message().text(1, id).number(2, whole_seconds(grace)).take(), wait);
+  const Result<Reply> stopped = co_await client_.call(
+      "RuntimeService/StopContainer",
+      grpc::Message().text(1, id).number(2, whole_seconds(grace)).take(), wait);
   if (!stopped && stopped.error().code != Code::not_found)
     co_return runtime_failure(stopped.error());
   const Result<void> refreshed = co_await refresh_container(id);
@@ -282,8 +293,9 @@ Task<Result<void>> RemoteRuntime::remove_container(std::string id) {
 }
 
 Task<Result<void>> RemoteRuntime::update_container_resources(std::string id, Resources resources) {
-  SKIFF_CO_CHECK(co_await client_.call("RuntimeService/UpdateContainerResources",
-                   grpc::Message().text(1, id).item(2, encode_resources(resources)).take()));
+  SKIFF_CO_CHECK(co_await client_.call(
+      "RuntimeService/UpdateContainerResources",
+      grpc::Message().text(1, id).item(2, encode_resources(resources)).take()));
   SKIFF_CO_CHECK(co_await save_resources(id, resources));
   co_return co_await refresh_container(id);
 }
@@ -292,8 +304,9 @@ Task<Result<ExecResult>> RemoteRuntime::exec_sync(std::string id, std::vector<st
                                                   Duration timeout) {
   const Duration wait =
       timeout > Duration::zero() ? std::min<Duration>(timeout, 24h) + Client::kTimeout : 24h;
-  const Result<Reply> reply = co_await client_.call("RuntimeService/ExecSync",
-                   command_request(id, command).number(3, whole_seconds(timeout)).take(), wait);
+  const Result<Reply> reply = co_await client_.call(
+      "RuntimeService/ExecSync",
+      command_request(id, command).number(3, whole_seconds(timeout)).take(), wait);
   if (!reply && reply.error().code == Code::timeout) co_return reply.error();
   if (!reply) co_return runtime_failure(reply.error());
   ExecResult result;
@@ -317,7 +330,9 @@ Task<Result<std::unique_ptr<Stream>>> RemoteRuntime::attach(std::string id, bool
   request.stdin_open = with_stdin && container.config.stdin_open;
   grpc::Message message;
   message.text(1, id).number(2, request.stdin_open).number(3, request.tty);
-  SKIFF_CO_TRY(const Reply reply, co_await client_.call("RuntimeService/Attach", message.number(4, 1).number(5, !request.tty).take()));
+  SKIFF_CO_TRY(const Reply reply,
+               co_await client_.call("RuntimeService/Attach",
+                                     message.number(4, 1).number(5, !request.tty).take()));
   co_return co_await open_command_stream(env_, &tasks_, reply.text(1), std::move(request));
 }
 
@@ -349,9 +364,10 @@ Task<Result<std::vector<ContainerUsage>>> RemoteRuntime::container_stats(std::st
     const auto sandbox = sandboxes_.find(c.sandbox_id);
     if (c.state != ContainerState::running || sandbox == sandboxes_.end()) continue;
     SKIFF_CO_TRY(const sys::Cgroups* const cgroups, cgroups_of(sandbox->second.config));
-    const std::optional<sys::CgroupStats> measured = co_await env_.blocking->run([cgroups, pod = pod_cgroup(sandbox->second.config), id = c.id] {
-      return container_cgroup_stats(*cgroups, pod, id);
-    });
+    const std::optional<sys::CgroupStats> measured =
+        co_await env_.blocking->run([cgroups, pod = pod_cgroup(sandbox->second.config), id = c.id] {
+          return container_cgroup_stats(*cgroups, pod, id);
+        });
     const Reply& stats = reported[c.id];
     if (!measured && !stats.has(2)) continue;
     const WallTime now = env_.clock->wall();

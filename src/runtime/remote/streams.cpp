@@ -136,7 +136,7 @@ Task<void> Session::send(std::uint32_t channel) {
     const Result<void> written = co_await link->write(channel, std::move(piece));
     if (!written) co_return;
   }
-  co_await link->finish(channel);
+  (void)co_await link->finish(channel);  // the reader notices a broken link
 }
 
 Task<void> relay(SessionPtr session) {
@@ -216,7 +216,8 @@ Task<Result<std::unique_ptr<Stream>>> open_command_stream(Env env, TaskGroup* ta
   UniqueFd& last = request.tty ? stream->resize_socket : stream->err;
   const char* type = request.tty ? "resize" : "stderr";
   SKIFF_CO_TRY(last, co_await session->open_socket(type));
-  SKIFF_CO_CHECK(co_await with_timeout(*env.clock, kStreamTimeout, "streams", session->await_accepted()));
+  SKIFF_CO_CHECK(
+      co_await with_timeout(*env.clock, kStreamTimeout, "streams", session->await_accepted()));
   tasks->spawn("CRI stream", relay(session));
   co_return std::unique_ptr<Stream>(std::move(stream));
 }
@@ -227,7 +228,8 @@ Task<Result<int>> open_port_stream(Env env, TaskGroup* tasks, std::string url, s
   session->headers.add("requestid", "0");
   SKIFF_CO_CHECK(co_await session->connect(env, url, "portforward.k8s.io"));
   SKIFF_CO_TRY(UniqueFd socket, co_await session->open_socket("data"));
-  SKIFF_CO_CHECK(co_await with_timeout(*env.clock, kStreamTimeout, "streams", session->await_accepted()));
+  SKIFF_CO_CHECK(
+      co_await with_timeout(*env.clock, kStreamTimeout, "streams", session->await_accepted()));
   tasks->spawn("CRI port forward", relay_port(session));
   co_return socket.release();
 }

@@ -137,7 +137,8 @@ class SqliteLog final : public Log {
     for (std::size_t from = 0; from < records.size(); from += kRecordsPerLookup) {
       const std::span<const Record> chunk =
           std::span(records).subspan(from, std::min(kRecordsPerLookup, records.size() - from));
-      auto found = co_await reader_thread_.run([this, chunk] { return reader_->superseded_by(chunk); });
+      auto found =
+          co_await reader_thread_.run([this, chunk] { return reader_->superseded_by(chunk); });
       if (!found) co_return found.error();
       std::move(found->begin(), found->end(), std::back_inserter(all));
     }
@@ -220,7 +221,8 @@ class SqliteLog final : public Log {
 
   Task<Result<void>> run_search(SearchPtr search) {
     for (;;) {
-      const auto done = co_await reader_thread_.run([this, search] { return reader_->search(*search); });
+      const auto done =
+          co_await reader_thread_.run([this, search] { return reader_->search(*search); });
       if (!done) co_return done.error();
       if (*done) co_return Result<void>();
     }
@@ -230,7 +232,8 @@ class SqliteLog final : public Log {
     while (!search->newest.empty() || !search->found.empty()) {
       const std::size_t maximum = limit == 0 ? SIZE_MAX : limit - out->size();
       if (maximum == 0) break;
-      auto chunk = co_await reader_thread_.run([this, search, maximum] { return reader_->fetch(*search, maximum); });
+      auto chunk = co_await reader_thread_.run(
+          [this, search, maximum] { return reader_->fetch(*search, maximum); });
       if (!chunk) co_return chunk.error();
       std::move(chunk->begin(), chunk->end(), std::back_inserter(*out));
     }

@@ -73,9 +73,7 @@ Task<Result<http::ClientResponse>> AccessChecker::get(std::string url) {
   return admin_->request(std::move(request));
 }
 
-Task<void> AccessChecker::get_and_discard(std::string url) {
-  (void)co_await get(std::move(url));
-}
+Task<void> AccessChecker::get_and_discard(std::string url) { (void)co_await get(std::move(url)); }
 
 std::string AccessChecker::pod_url(const Machine& machine) {
   for (const api::ObjectPtr& object : cluster_.list(client::resources::kPods)) {

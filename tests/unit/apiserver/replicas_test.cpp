@@ -521,7 +521,8 @@ struct TestLeadership final : registry::Leadership {
 
 Task<void> create_service(client::Client* client, std::optional<Code>* error) {
   const client::Ref ref = client::resources::kServices.at("default", "");
-  const auto created = co_await client->create(ref, api::parse_json(named("first", kNodePort)).value(), {});
+  const auto created =
+      co_await client->create(ref, api::parse_json(named("first", kNodePort)).value(), {});
   if (!created) *error = created.error().code;
 }
 

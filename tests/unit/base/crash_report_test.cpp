@@ -19,7 +19,7 @@ namespace {
 
 volatile bool keeps_recursing = true;  // NOLINT: keeps the compiler from removing the recursion
 
-[[gnu::noipa]] int overflow_stack() {
+[[gnu::noinline]] int overflow_stack() {
   volatile char frame[1024] = {};
   if (keeps_recursing) overflow_stack();
   return frame[0];

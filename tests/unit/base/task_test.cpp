@@ -114,11 +114,9 @@ TEST_CASE("race returns when one task ends, after the other has stopped") {
     co_return 7;
   };
   auto run = [&](Duration one, Duration other) -> Task<void> {
-    Task<void> first = sleep("one", one);
-    co_await race(std::move(first), sleep("other", other));
+    co_await race(sleep("one", one), sleep("other", other));
     reported.emplace_back("over");
-    Task<int> seven = value(one);
-    const auto got = co_await race_for(std::move(seven), sleep("limit", other));
+    const auto got = co_await race_for(value(one), sleep("limit", other));
     reported.push_back(got ? std::to_string(*got) : "nothing");
   };
   SECTION("the first") {

@@ -1,5 +1,4 @@
-// Tests the log on an etcd that drops responses, rejects requests and compacts. Keep co_await out
-// of Catch2 macros: GCC 12 would evaluate it twice.
+// Tests the log on an etcd that drops responses, rejects requests and compacts.
 #include "codec.hpp"
 #include "fake_etcd.hpp"
 

@@ -399,7 +399,8 @@ TEST_CASE("a client reaches servers that fail the handshake when given their own
   Client client(loop.env, options);
   auto requests = [&]() -> Task<void> {
     for (int i = 0; i < 4; ++i) {
-      const Result<ClientResponse> response = co_await client.request(get(url_of(acceptor.local_endpoint(), "/", true)));
+      const Result<ClientResponse> response =
+          co_await client.request(get(url_of(acceptor.local_endpoint(), "/", true)));
       CHECK((response ? "" : response.error().message) == "");
     }
   };

@@ -39,7 +39,8 @@ void report(int pipe, Ack ack) {
 
 Task<void> write_and_report(Store* store, int writer, int count, int pipe) {
   for (;; ++count) {
-    const auto results = co_await store->commit(ops(put(key_of(writer, count), value_of(writer, count))));
+    const auto results =
+        co_await store->commit(ops(put(key_of(writer, count), value_of(writer, count))));
     if (!results[0]) std::_Exit(3);
     report(pipe, {writer, count, (*results[0])->modified});
   }

@@ -51,7 +51,8 @@ Task<void> ExternalNames::run() {
       co_await race(added_.wait(), env_.clock->sleep_until(next));
     }
     for (const Name& name : round) {
-      auto found = co_await env_.blocking->run([host = name.name] { return http::resolve_addresses(host); });
+      auto found =
+          co_await env_.blocking->run([host = name.name] { return http::resolve_addresses(host); });
       if (entries_.contains(name)) record(name, std::move(found));
     }
   }

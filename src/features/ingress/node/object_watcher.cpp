@@ -53,7 +53,8 @@ Task<void> ObjectWatcher::run(Env env, client::Client* client,
   client::ListOptions options;
   options.field_selector = "metadata.name=" + watched->key.name;
   client::Ref ref = watched->resource.in(watched->key.ns);
-  co_await race(client::reflect(env, client, std::move(ref), std::move(options), watched.get()), until_dropped(&watched->wanted, &watched->dropped));
+  co_await race(client::reflect(env, client, std::move(ref), std::move(options), watched.get()),
+                until_dropped(&watched->wanted, &watched->dropped));
 }
 
 // One at a time, because each request is authorized by a search of the namespace's Ingresses.

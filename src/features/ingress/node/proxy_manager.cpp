@@ -105,7 +105,8 @@ struct ProxyManager::State {
     }
     if (needs_restart || !process) start_proxy();
     if (reopen_log) SKIFF_CO_CHECK(co_await send_log());
-    SKIFF_CO_CHECK(co_await config.send_changes([this](api::Value frame) { return process->send(std::move(frame)); }));
+    SKIFF_CO_CHECK(co_await config.send_changes(
+        [this](api::Value frame) { return process->send(std::move(frame)); }));
     co_return co_await serve_ports();
   }
 

@@ -83,8 +83,8 @@ Task<Verdict> AccessControl::authenticate(Admission* admission) {
   }
   if (settings.basic_auth) {
     verdict = co_await policy.users.check(std::string(request.headers.get("Authorization")),
-                                                settings.basic_auth->realm, &hashing_,
-                                                std::string(admission->route->ns()));
+                                          settings.basic_auth->realm, &hashing_,
+                                          std::string(admission->route->ns()));
     if (decided()) co_return verdict;
   }
   if (settings.external_auth) {

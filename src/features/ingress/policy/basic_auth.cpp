@@ -41,7 +41,8 @@ Task<Verdict> BasicAuthenticator::check(std::string authorization, std::string r
   if (waiting_ >= kMaxWaitingForHash) {
     co_return DirectResponse{503, "Too many passwords are waiting to be verified."};
   }
-  const bool matches = co_await verify(&user->second, std::string(password), std::move(mac), hashing, std::move(ns));
+  const bool matches =
+      co_await verify(&user->second, std::string(password), std::move(mac), hashing, std::move(ns));
   if (matches) co_return std::nullopt;
   co_return basic_challenge(realm);
 }
@@ -54,7 +55,8 @@ Task<bool> BasicAuthenticator::verify(User* user, std::string password, std::str
   const auto lock = co_await hashing_.lock();
   if (mac == user->verified) co_return true;  // by a concurrent request
   bool matches = false;
-  co_await hashing->run(std::move(ns), [&] { matches = pki::verify_password(password, user->hash); });
+  co_await hashing->run(std::move(ns),
+                        [&] { matches = pki::verify_password(password, user->hash); });
   if (matches) user->verified = mac;
   co_return matches;
 }

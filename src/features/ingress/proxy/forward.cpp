@@ -286,8 +286,8 @@ Task<void> Forwarder::send_request(RequestState* state, EndpointPtr endpoint) {
   const bool safe = method == http::Method::get || method == http::Method::head ||
                     method == http::Method::options;
   const Duration timeout = std::exchange(request.timeout, Duration::zero());
-  const ResponseTimeouts::Response response = co_await timeouts_.wait(state->transport->http1.stream(std::move(request)), timeout,
-                             safe ? endpoint : nullptr);
+  const ResponseTimeouts::Response response = co_await timeouts_.wait(
+      state->transport->http1.stream(std::move(request)), timeout, safe ? endpoint : nullptr);
   if (response) {
     state->responded = true;
     co_await relay(state, response->get());
@@ -355,7 +355,8 @@ Task<void> Forwarder::upload(RequestState* state, http::RequestStream* to) {
     }
     const bool last = chunk->empty();
     Task<Result<void>> sending = last ? to->finish() : to->write(std::move(*chunk));
-    const Result<void> written = co_await within_seconds(*env_.clock, state->backend_settings().send_timeout, std::move(sending));
+    const Result<void> written = co_await within_seconds(
+        *env_.clock, state->backend_settings().send_timeout, std::move(sending));
     if (!written && written.error().code == Code::timeout && !state->responded) {
       co_return reject_backend_error(state, written.error());
     }
@@ -409,7 +410,8 @@ Task<void> Forwarder::relay(RequestState* state, http::ResponseStream* reply) {
                                    : response.length && *response.length <= kMaxBufferedBytes;
   const std::uint32_t read_timeout = state->backend_settings().read_timeout;
   if (bodiless || buffered) {
-    auto body = co_await within_seconds(*env_.clock, read_timeout, reply->read_all(kMaxBufferedBytes));
+    auto body =
+        co_await within_seconds(*env_.clock, read_timeout, reply->read_all(kMaxBufferedBytes));
     if (!body) {
       reject(state, 502, "The service sent an incomplete response.");
       co_return;

@@ -111,8 +111,8 @@ Task<void> ResponseTimeouts::run() {
 }
 
 Task<void> ResponseTimeouts::probe(CallPtr call) {
-  const std::optional<bool> accepts = co_await race_for(accepts_connections(env_.executor, call->probed),
-                             env_.clock->sleep_for(kConnectTimeout));
+  const std::optional<bool> accepts = co_await race_for(
+      accepts_connections(env_.executor, call->probed), env_.clock->sleep_for(kConnectTimeout));
   if (!call->entry) co_return;
   if (accepts.value_or(false)) {
     schedule_next_check(call);

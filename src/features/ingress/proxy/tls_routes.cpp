@@ -75,7 +75,8 @@ Task<void> Forwarder::relay_to_pool(const http::RawConnection* connection, const
     tried.insert(endpoint->authority);
     entry->endpoint = endpoint->authority;
     const InFlight in_flight(*endpoint);
-    const auto backend = co_await with_timeout(*env_.clock, kConnectTimeout, "backend", dialer_.connect(endpoint->authority));
+    const auto backend = co_await with_timeout(*env_.clock, kConnectTimeout, "backend",
+                                               dialer_.connect(endpoint->authority));
     if (!backend) {
       backends_.eject(*endpoint);
       continue;

@@ -296,7 +296,8 @@ Task<void> GatewayController::sync_listener_owners(const GatewayInputs* inputs,
     unsupported_.report(*set, unsupported_in_gateway(owner));
     GatewayResult result = found->second;
     apply_proxy_ports(result, nodes_.list());
-    retry_if_failed(co_await sets.store_status(set, listeners_status(owner, result, now()), outcome), outcome);
+    retry_if_failed(
+        co_await sets.store_status(set, listeners_status(owner, result, now()), outcome), outcome);
   }
   for (const auto& gateway : inputs->gateways) {
     co_await yield();
@@ -324,7 +325,9 @@ Task<void> GatewayController::sync_routes(const GatewayInputs* inputs,
     const auto routes = writer(route->kind() == "GRPCRoute"  ? informers_.grpc_routes
                                : route->kind() == "TLSRoute" ? informers_.tls_routes
                                                              : informers_.http_routes);
-    retry_if_failed(co_await routes.store_status(route, route_status(*route, parents, now()), outcome), outcome);
+    retry_if_failed(
+        co_await routes.store_status(route, route_status(*route, parents, now()), outcome),
+        outcome);
   }
 }
 
@@ -341,7 +344,9 @@ Task<void> GatewayController::sync_policies(const GatewayInputs* inputs,
     } else if (policy->status().ancestors().empty()) {
       continue;
     }
-    retry_if_failed(co_await policies.store_status(policy, policy_status(*policy, ancestors, now()), outcome), outcome);
+    retry_if_failed(
+        co_await policies.store_status(policy, policy_status(*policy, ancestors, now()), outcome),
+        outcome);
   }
 }
 
@@ -363,7 +368,8 @@ Task<Result<Outcome>> GatewayController::reconcile(NamespacedName /*key*/) {
   const auto classes = writer(informers_.classes);
   for (const auto& object : oldest_first(informers_.classes)) {
     if (object->spec().controller_name() != kGatewayController) continue;
-    retry_if_failed(co_await classes.store_status(object, class_status(*object, now()), &outcome), &outcome);
+    retry_if_failed(co_await classes.store_status(object, class_status(*object, now()), &outcome),
+                    &outcome);
   }
   co_await informers_.wait_for_optional_kinds(context_.env, context_.client);
   const GatewayInputs inputs = informers_.inputs();

@@ -156,7 +156,8 @@ Task<Result<int>> run_replace(Session* s) {
       const auto deleted = co_await s->client.remove(ref, options);
       if (!deleted && deleted.error().code != Code::not_found) co_return deleted.error();
       if (deleted) {
-        SKIFF_CO_CHECK(co_await wait_for_deletion(s, ref, (*deleted)->uid(), s->env.clock->now() + timeout));
+        SKIFF_CO_CHECK(
+            co_await wait_for_deletion(s, ref, (*deleted)->uid(), s->env.clock->now() + timeout));
       }
       Value replacement = object;
       SKIFF_CO_CHECK(co_await create_and_print(s, std::move(replacement), "replaced"));

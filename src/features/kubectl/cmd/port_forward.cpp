@@ -145,8 +145,8 @@ Task<Result<std::unique_ptr<ChannelClient>>> connect_to_target(Session* s, Forwa
   SKIFF_CO_TRY(const std::uint16_t port,
                find_port(std::to_string(target.port), corev1::Pod(pod->root()), *service));
   const client::Ref stream = client::resources::kPods.at(pod->key()).sub("portforward");
-  co_return co_await ChannelClient::open(s, client::path_of(stream) + "?ports=" + std::to_string(port),
-                                     "v4.channel.k8s.io");
+  co_return co_await ChannelClient::open(
+      s, client::path_of(stream) + "?ports=" + std::to_string(port), "v4.channel.k8s.io");
 }
 
 }  // namespace
@@ -162,8 +162,7 @@ Task<Result<void>> forward_connection(Env env, client::ClusterAccess access, For
                                       tcp::socket socket) {
   Session session(env, std::move(access), Request());
   SKIFF_CO_TRY(const auto channels, co_await connect_to_target(&session, target));
-  auto sending = send_data(channels.get(), &socket);
-  co_await race(std::move(sending), receive_data(channels.get(), &socket));
+  co_await race(send_data(channels.get(), &socket), receive_data(channels.get(), &socket));
   channels->close();
   co_return Result<void>();
 }

@@ -289,7 +289,8 @@ Task<Result<int>> run_rollout(Session* s) {
     if (!supported)
       co_return bad_request(std::string(r.plural) + " do not support rollout " + subcommand);
     s->ns = t.ref.ns;
-    SKIFF_CO_CHECK(co_await run_rollout_subcommand(s, NamedResource{t.resource, t.ref.name}, subcommand));
+    SKIFF_CO_CHECK(
+        co_await run_rollout_subcommand(s, NamedResource{t.resource, t.ref.name}, subcommand));
   }
   co_return 0;
 }

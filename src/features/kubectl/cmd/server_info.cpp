@@ -75,7 +75,10 @@ Task<Result<int>> can_i(Session* s, std::vector<std::string> arguments) {
     if (arguments.size() > 2) attributes.set_name(arguments[2]);
     attributes.set_subresource(api::omit_empty(s->request.options.text("subresource")));
   }
-  SKIFF_CO_TRY(const auto response, co_await create_review(s, client::Ref{"authorization.k8s.io", "v1", "selfsubjectaccessreviews"}, std::move(review)));
+  SKIFF_CO_TRY(const auto response,
+               co_await create_review(
+                   s, client::Ref{"authorization.k8s.io", "v1", "selfsubjectaccessreviews"},
+                   std::move(review)));
   const bool allowed = SelfSubjectAccessReview(response).status().allowed();
   const std::string& reason = SelfSubjectAccessReview(response).status().reason();
   std::printf("%s%s\n", allowed ? "yes" : "no",
@@ -86,7 +89,10 @@ Task<Result<int>> can_i(Session* s, std::vector<std::string> arguments) {
 Task<Result<int>> who_am_i(Session* s) {
   using api::authenticationv1::SelfSubjectReview;
   Value review = api::Document<SelfSubjectReview>().release();
-  SKIFF_CO_TRY(const auto response, co_await create_review(s, client::Ref{"authentication.k8s.io", "v1", "selfsubjectreviews"}, std::move(review)));
+  SKIFF_CO_TRY(
+      const auto response,
+      co_await create_review(s, client::Ref{"authentication.k8s.io", "v1", "selfsubjectreviews"},
+                             std::move(review)));
   if (!s->request.output.empty()) {
     SKIFF_CO_TRY(const std::string text, render(s->request.output, response));
     std::fputs(text.c_str(), stdout);

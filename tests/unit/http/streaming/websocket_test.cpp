@@ -54,7 +54,8 @@ class CancelledWriter final : public Handler {
     auto socket = co_await WebSocket::accept(env_, std::move(request), &exchange, std::string());
     const auto text = std::make_shared<std::string>(16 * 1024 * 1024, 'x');
     Buffers message{Buffer(text, *text)};
-    co_await with_timeout(*env_.clock, 1ms, std::string(), (*socket)->write(std::move(message), false));
+    co_await with_timeout(*env_.clock, 1ms, std::string(),
+                          (*socket)->write(std::move(message), false));
     std::ranges::fill(*text, '!');
     overwritten = true;
     co_await env_.clock->sleep_for(1h);
