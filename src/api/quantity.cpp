@@ -5,6 +5,8 @@
 #include <limits>
 #include <optional>
 
+#include "skiff/base/text.hpp"
+
 namespace skiff::api {
 namespace {
 
@@ -22,8 +24,6 @@ struct Suffix {
   int binary = 0;   // power of two
   Quantity::Format format = Quantity::Format::decimal_si;
 };
-
-bool is_digit(char c) noexcept { return c >= '0' && c <= '9'; }
 
 Error format_error() {
   return Error{Code::bad_request,

@@ -47,7 +47,7 @@ enum class Token : std::uint8_t {
   open,
 };
 
-struct Item {
+struct Lexeme {
   Token token = Token::end;
   std::string_view text;
 };
@@ -90,13 +90,13 @@ class Parser {
     return std::string_view("=!(),><").find(c) != std::string_view::npos;
   }
 
-  Item take() {
-    const Item item = next_;
+  Lexeme take() {
+    const Lexeme item = next_;
     next_ = lex();
     return item;
   }
 
-  Item lex() {
+  Lexeme lex() {
     while (at_ < text_.size() && is_space(text_[at_])) ++at_;
     if (at_ == text_.size()) return {};
     const std::size_t start = at_;
@@ -137,7 +137,7 @@ class Parser {
     Requirement r;
     const bool negated = next_.token == Token::bang;
     if (negated) take();
-    const Item key = take();
+    const Lexeme key = take();
     if (!is_value(key.token))
       return bad_request("found " + quoted(key.text) + ", expected: identifier");
     const auto key_errors = label_key_errors(key.text);
@@ -148,7 +148,7 @@ class Parser {
       r.op = negated ? Operator::not_exists : Operator::exists;
       return r;
     }
-    const Item op = take();
+    const Lexeme op = take();
     switch (op.token) {
       case Token::in:
         r.op = Operator::in;
@@ -184,7 +184,7 @@ class Parser {
       values.emplace_back();
       return {};
     }
-    const Item item = take();
+    const Lexeme item = take();
     if (!is_value(item.token))
       return bad_request("found " + quoted(item.text) + ", expected: identifier");
     values.emplace_back(item.text);
@@ -193,7 +193,7 @@ class Parser {
 
   // `(a, b)`; an empty element stands for "".
   Result<void> value_set(std::vector<std::string>& values) {
-    const Item open = take();
+    const Lexeme open = take();
     if (open.token != Token::open)
       return bad_request("found " + quoted(open.text) + " expected: '('");
     if (!is_value(next_.token) && next_.token != Token::comma && next_.token != Token::close) {
@@ -203,7 +203,7 @@ class Parser {
       std::string value;
       if (is_value(next_.token)) value = take().text;
       values.push_back(std::move(value));
-      const Item item = take();
+      const Lexeme item = take();
       if (item.token == Token::close) break;
       if (item.token != Token::comma) {
         return bad_request("found " + quoted(item.text) + ", expected: ',' or ')'");
@@ -219,7 +219,7 @@ class Parser {
 
   std::string_view text_;
   std::size_t at_ = 0;
-  Item next_;
+  Lexeme next_;
 };
 
 bool has_value(const Requirement& r, const std::string& value) {

@@ -1,4 +1,4 @@
-// The one precompiled header: what nearly every file includes.
+// Precompiled: what nearly every file includes.
 #pragma once
 
 #include <string>

@@ -16,6 +16,7 @@
 
 #include "skiff/base/backoff.hpp"
 #include "skiff/base/contain.hpp"
+#include "skiff/base/fan_out.hpp"
 #include "skiff/base/log.hpp"
 #include "stack_dump.hpp"
 #include "strand.hpp"
@@ -151,6 +152,12 @@ Task<void> TaskGroup::join() {
   // free.
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
   while (!entries_.empty()) co_await ended_.wait();
+}
+
+Task<void> wait_for_all(TaskGroup* group) {
+  const auto executor = co_await asio::this_coro::executor;
+  auto uncancellable = asio::bind_cancellation_slot(asio::cancellation_slot(), asio::use_awaitable);
+  co_await asio::co_spawn(executor, group->join(), std::move(uncancellable));
 }
 
 Task<void> race(Task<void> one, Task<void> other) {

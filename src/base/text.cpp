@@ -89,6 +89,10 @@ std::string upper(std::string_view text) {
   return out;
 }
 
+bool contains(const std::vector<std::string>& list, std::string_view text) noexcept {
+  return std::find(list.begin(), list.end(), text) != list.end();
+}
+
 bool iequals(std::string_view a, std::string_view b) noexcept {
   return std::equal(a.begin(), a.end(), b.begin(), b.end(),
                     [](char x, char y) { return lowered(x) == lowered(y); });

@@ -1,4 +1,4 @@
-// What most modules above the client include. Precompiled in Clang's debug builds.
+// Precompiled: what most modules above the client include.
 #pragma once
 
 #include "skiff/api/codec.hpp"

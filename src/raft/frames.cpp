@@ -5,7 +5,7 @@
 namespace skiff::raft {
 namespace {
 
-constexpr std::uint32_t kMagic = 0x72666b73;  // "skfr"
+constexpr std::uint32_t kFrameMagic = 0x72666b73;  // "skfr"
 constexpr std::uint8_t kVersion = 2;
 constexpr std::size_t kFixedHeaderBytes = 4 + 1 + 1 + 8;  // magic, version, type, checksum
 // A core message's flags hold the sender's disk latency above their first three bits.
@@ -19,7 +19,7 @@ constexpr std::uint64_t kComparesState = 1U << 16U;
 std::string make_frame(const FrameHeader& header, std::string_view payload) {
   std::string out;
   out.reserve(kFixedHeaderBytes + 40 + header.address.size() + payload.size());
-  put_fixed32(out, kMagic);
+  put_fixed32(out, kFrameMagic);
   out.push_back(static_cast<char>(kVersion));
   out.push_back(static_cast<char>(header.type));
   out.append(8, '\0');
@@ -35,7 +35,7 @@ std::string make_frame(const FrameHeader& header, std::string_view payload) {
 }
 
 Result<Frame> parse_frame(std::string_view bytes) {
-  if (bytes.size() < kFixedHeaderBytes || get_fixed(bytes.data(), 4) != kMagic) {
+  if (bytes.size() < kFixedHeaderBytes || get_fixed(bytes.data(), 4) != kFrameMagic) {
     return bad_request("not a skiff Raft frame");
   }
   const auto version = static_cast<unsigned char>(bytes[4]);

@@ -139,6 +139,8 @@ struct Resource {
   bool allows(Verb verb) const noexcept { return (verbs & verb) != 0; }
 };
 
+std::string api_version_of(const Resource& resource);  // "v1", "apps/v1"
+
 // Keeps a Resource alive. Required to hold one across event loop iterations. Copying costs nothing
 // for built-in kinds.
 class ResourcePtr {

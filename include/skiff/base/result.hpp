@@ -13,6 +13,8 @@
 #include <utility>
 #include <vector>
 
+#include "skiff/base/lifetime.hpp"
+
 namespace skiff {
 
 // Error codes, corresponding to Kubernetes' StatusReason values.
@@ -167,13 +169,13 @@ class [[nodiscard]] Result : public ResultBase {
     assert_value();
     return value_;
   }
-  const T& operator*() const& noexcept {
+  const T& operator*() const& noexcept SKIFF_LIFETIMEBOUND {
     assert_value();
     return value_;
   }
   T operator*() && { return std::move(**this); }
-  T* operator->() noexcept { return &**this; }
-  const T* operator->() const noexcept { return &**this; }
+  T* operator->() noexcept SKIFF_LIFETIMEBOUND { return &**this; }
+  const T* operator->() const noexcept SKIFF_LIFETIMEBOUND { return &**this; }
 
   T& value(const char* file = __builtin_FILE(), int line = __builtin_LINE()) & {
     ensure_value(file, line);

@@ -18,6 +18,8 @@ namespace skiff {
 std::string lower(std::string_view text);
 std::string upper(std::string_view text);
 bool iequals(std::string_view a, std::string_view b) noexcept;  // case-insensitive equality
+inline bool is_digit(char c) noexcept { return c >= '0' && c <= '9'; }
+bool contains(const std::vector<std::string>& list, std::string_view text) noexcept;
 
 // Strips the characters in `blank` from both ends.
 std::string_view trim(std::string_view text SKIFF_LIFETIMEBOUND,

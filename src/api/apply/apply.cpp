@@ -13,7 +13,7 @@ namespace skiff::api {
 namespace {
 
 constexpr std::string_view kLastApplied = "kubectl.kubernetes.io/last-applied-configuration";
-constexpr std::size_t kMaxAnnotationsBytes = 256U << 10U;  // the same limit as in validation
+constexpr std::size_t kMaxAppliedAnnotationsBytes = 256U << 10U;  // the same limit as in validation
 
 // Identity and system metadata fields have no manager.
 const FieldSet& untracked_fields() {
@@ -405,7 +405,7 @@ void refresh_last_applied(const Value& config, Value& doc) {
   annotations.set(kLastApplied, to_json(applied) + "\n");
   std::size_t size = 0;
   for (const auto [name, value] : annotations.view()) size += name.size() + value.size();
-  if (size > kMaxAnnotationsBytes) annotations.erase(kLastApplied);
+  if (size > kMaxAppliedAnnotationsBytes) annotations.erase(kLastApplied);
 }
 
 // Returns the initial managers for the first apply to an object without managedFields.

@@ -8,18 +8,18 @@ namespace skiff::api {
 namespace {
 
 // The current field path, formatted only on error.
-struct PathFrame {
-  const PathFrame* parent;
+struct ProblemFrame {
+  const ProblemFrame* parent;
   std::string_view step;
 };
 
-std::string path_to(const PathFrame* frame) {
+std::string path_to(const ProblemFrame* frame) {
   return frame ? path_to(frame->parent) + format_step(frame->step) : "";
 }
 
-class Checker {
+class ProblemFinder {
  public:
-  void check(const Value& v, const Shape& shape, const PathFrame* frame) {
+  void check(const Value& v, const Shape& shape, const ProblemFrame* frame) {
     if (v.is_null()) return;
     switch (shape.kind) {
       case Kind::any:
@@ -61,7 +61,7 @@ class Checker {
   std::vector<std::string> take() { return std::move(problems_); }
 
  private:
-  void add_error(const PathFrame* frame, std::string_view what) {
+  void add_error(const ProblemFrame* frame, std::string_view what) {
     constexpr std::size_t kMaxProblems = 256, kMaxBytes = 1U << 20U;
     if (problems_.size() == kMaxProblems || bytes_ > kMaxBytes) return;
     const std::string path = path_to(frame);
@@ -69,10 +69,10 @@ class Checker {
     problems_.push_back((path.empty() ? "" : path + ": ") + std::string(what));
   }
 
-  void check_members(const Value& v, const Shape& shape, const PathFrame* frame) {
+  void check_members(const Value& v, const Shape& shape, const ProblemFrame* frame) {
     for (const Member& m : v.members()) {
       const Name step = field_step(m.name);
-      const PathFrame here{frame, step};
+      const ProblemFrame here{frame, step};
       if (!shape.allows(m.name)) {
         add_error(&here, "field not declared in schema");
       } else {
@@ -81,7 +81,7 @@ class Checker {
     }
   }
 
-  void check_items(const Value& v, const Shape& shape, const PathFrame* frame) {
+  void check_items(const Value& v, const Shape& shape, const ProblemFrame* frame) {
     const std::vector<std::string_view> keys = shape.keys();
     std::set<std::string, std::less<>> seen;
     std::size_t index = 0;
@@ -97,7 +97,7 @@ class Checker {
         }
         step = std::move(*own);
       }
-      const PathFrame here{frame, step};
+      const ProblemFrame here{frame, step};
       check(item, shape.item(), &here);
       ++index;
     }
@@ -110,7 +110,7 @@ class Checker {
 }  // namespace
 
 std::vector<std::string> validate_typed(const Value& config, const Type& type) {
-  Checker checker;
+  ProblemFinder checker;
   checker.check(config, Shape::of(type), nullptr);
   return checker.take();
 }

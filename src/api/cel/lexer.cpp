@@ -2,10 +2,11 @@
 
 #include <charconv>
 
+#include "skiff/base/text.hpp"
+
 namespace skiff::api::cel {
 namespace {
 
-bool is_digit(char c) { return c >= '0' && c <= '9'; }
 bool starts_name(char c) { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || c == '_'; }
 int hex_digit(char c) {
   if (is_digit(c)) return c - '0';

@@ -18,15 +18,15 @@ namespace {
 constexpr std::size_t kTypicalFields = 64;  // larger structs need an allocation
 
 // The current field path, formatted only on error.
-struct PathFrame {
-  const PathFrame* parent = nullptr;
+struct DecodeFrame {
+  const DecodeFrame* parent = nullptr;
   std::string_view name;     // field or map key
   std::size_t index = 0;     // array element when name is empty
   const Type* in = nullptr;  // the struct `name` is a field of
 };
 
 // `spec.containers[0].image`
-void append_path(const PathFrame* frame, std::string& out) {
+void append_path(const DecodeFrame* frame, std::string& out) {
   if (!frame || (!frame->parent && frame->name.empty())) return;
   append_path(frame->parent, out);
   if (frame->name.empty()) {
@@ -38,7 +38,7 @@ void append_path(const PathFrame* frame, std::string& out) {
 }
 
 // `spec.containers.image`: fields alone, as Go names them.
-void append_go_path(const PathFrame* frame, std::string& out) {
+void append_go_path(const DecodeFrame* frame, std::string& out) {
   if (!frame) return;
   append_go_path(frame->parent, out);
   if (frame->in) {
@@ -166,7 +166,7 @@ class Decoder {
       : unknown_(unknown), from_patch_(from_patch) {}
 
   Result<void> value(Kind kind, const Field* field, const Type* type, Value& v,
-                     const PathFrame* frame) {
+                     const DecodeFrame* frame) {
     switch (kind) {
       case Kind::string:
       case Kind::duration:
@@ -203,7 +203,7 @@ class Decoder {
   // Decoding and defaulting turn the three bytes of `{},` into hundreds.
   Budget list_objects_{100'000};
 
-  Result<void> object(const Type& type, Value& v, const PathFrame* frame) {
+  Result<void> object(const Type& type, Value& v, const DecodeFrame* frame) {
     auto& members = v.mutable_members();
     std::array<Member*, kTypicalFields> inline_slots{};
     std::vector<Member*> heap_slots(type.fields.size() > kTypicalFields ? type.fields.size() : 0);
@@ -218,7 +218,7 @@ class Decoder {
       expected = at + 1;
       if (m.value.is_null()) continue;
       const Field& f = type.fields[at];
-      PathFrame here{frame, f.name, 0, &type};
+      DecodeFrame here{frame, f.name, 0, &type};
       SKIFF_CHECK(value(f.kind, &f, f.type, m.value, &here));
       if (!f.has_pointer && !f.always && is_empty(f.kind, m.value)) continue;
       slots[at] = &m;
@@ -245,7 +245,7 @@ class Decoder {
     return n;
   }
 
-  Result<void> list(const Field* field, Value& v, const PathFrame* frame) {
+  Result<void> list(const Field* field, Value& v, const DecodeFrame* frame) {
     // Without a field: the lists in maps, which hold strings.
     Kind element = field && field->kind == Kind::list ? field->element_kind : Kind::string;
     const Type* type = field ? field->type : nullptr;
@@ -255,7 +255,7 @@ class Decoder {
     }
     std::size_t index = 0;
     for (Value& item : v.mutable_items()) {
-      PathFrame here{frame, {}, index++, nullptr};
+      DecodeFrame here{frame, {}, index++, nullptr};
       if (item.is_null()) {
         if (element != Kind::any) item = zero(element, type);
         continue;
@@ -265,7 +265,7 @@ class Decoder {
     return {};
   }
 
-  Result<void> map(const Field& f, Value& v, const PathFrame* frame) {
+  Result<void> map(const Field& f, Value& v, const DecodeFrame* frame) {
     if (!v.is_object()) return mismatch(v, Kind::map, &f, f.type, frame);
     auto& members = v.mutable_members();
     for (Member& m : members) {
@@ -278,7 +278,7 @@ class Decoder {
           m.value = zero(f.element_kind, f.type);
         continue;
       }
-      PathFrame here{frame, m.name, 0, nullptr};
+      DecodeFrame here{frame, m.name, 0, nullptr};
       if (f.element_kind == Kind::list) {
         SKIFF_CHECK(list(nullptr, m.value, &here));
       } else {
@@ -291,24 +291,24 @@ class Decoder {
   }
 
   // Passes no field, so that errors name the element's type and not the list's.
-  Result<void> element(Kind kind, const Type* type, Value& v, const PathFrame* frame) {
+  Result<void> element(Kind kind, const Type* type, Value& v, const DecodeFrame* frame) {
     return value(kind, nullptr, type, v, frame);
   }
 
   // Decodes union types, such as JSONSchemaPropsOrArray.
-  Result<void> any(const Type* type, Value& v, const PathFrame* frame) {
+  Result<void> any(const Type* type, Value& v, const DecodeFrame* frame) {
     if (!type) return {};
     if (v.is_object()) return object(*type, v, frame);
     if (!v.is_array()) return {};
     std::size_t index = 0;
     for (Value& item : v.mutable_items()) {
-      PathFrame here{frame, {}, index++, nullptr};
+      DecodeFrame here{frame, {}, index++, nullptr};
       if (item.is_object()) SKIFF_CHECK(object(*type, item, &here));
     }
     return {};
   }
 
-  Result<void> integer(Kind kind, const Field* field, Value& v, const PathFrame* frame) {
+  Result<void> integer(Kind kind, const Field* field, Value& v, const DecodeFrame* frame) {
     // Upstream converts the result of a strategic merge patch instead of decoding it, and
     // takes 2.0.
     constexpr double kMaxExact = 0x1p53;
@@ -329,7 +329,7 @@ class Decoder {
                                         " into Go value of type int32"};
   }
 
-  Result<void> bytes(const Field* field, Value& v, const PathFrame* frame) {
+  Result<void> bytes(const Field* field, Value& v, const DecodeFrame* frame) {
     if (!v.is_string()) return mismatch(v, Kind::bytes, field, nullptr, frame);
     SKIFF_TRY(const std::string decoded, base64_decode(v.as_string()));
     // Go accepts line breaks and non-zero padding bits, but never writes any.
@@ -338,12 +338,12 @@ class Decoder {
   }
 
   Error mismatch(const Value& v, Kind kind, const Field* field, const Type* type,
-                 const PathFrame* frame) {
+                 const DecodeFrame* frame) {
     bool wants_number = kind == Kind::int32 || kind == Kind::int64;
     std::string go = field && field->kind == kind ? go_kind(*field) : go_kind(kind, type);
     if (from_patch_) return {Code::bad_request, cannot_convert(v, kind, go)};
     std::string message = "json: cannot unmarshal " + json_type_name(v, wants_number) + " into Go ";
-    const PathFrame* inner = frame;
+    const DecodeFrame* inner = frame;
     while (inner && !inner->in) inner = inner->parent;
     if (inner) {
       auto name = inner->in->name;
@@ -355,9 +355,9 @@ class Decoder {
     return Error{Code::bad_request, message + " of type " + go};
   }
 
-  void report_unknown_field(std::string_view name, const PathFrame* frame) {
+  void report_unknown_field(std::string_view name, const DecodeFrame* frame) {
     if (!can_add_report(unknown_)) return;
-    PathFrame here{frame, name, 0, nullptr};
+    DecodeFrame here{frame, name, 0, nullptr};
     std::string path;
     append_path(&here, path);
     unknown_->push_back("unknown field \"" + path + "\"");

@@ -356,7 +356,8 @@ Result<Value> read(std::string_view text, std::size_t max_depth,
                               rapidjson::kParseNumbersAsStringsFlag;
   // RapidJSON needs a NUL terminator and decodes strings in place, so it gets a copy. The copy is
   // on the stack, because one large allocation slows down the document's many small ones.
-  char stack_buffer[kTypicalBytes];  // NOLINT: filled before it is read
+  // Zeroing it would take longer than parsing a small document.
+  __attribute__((uninitialized)) char stack_buffer[kTypicalBytes];  // NOLINT: filled below
   std::string heap_buffer;
   char* copy = stack_buffer;
   if (text.size() + kLookahead > kTypicalBytes) {

@@ -6,6 +6,7 @@
 #include <string_view>
 
 #include "skiff/api/value.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::api {
 
@@ -26,7 +27,5 @@ std::string go_float_text(double v, bool single);
 
 // `!!int` and so on, for errors.
 std::string_view name_of(YamlTag tag) noexcept;
-
-inline bool is_digit(char c) noexcept { return c >= '0' && c <= '9'; }
 
 }  // namespace skiff::api

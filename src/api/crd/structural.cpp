@@ -19,7 +19,7 @@ using custom::is_embedded;
 using custom::is_int_or_string;
 using custom::preserves_unknown_fields;
 
-constexpr int kMaxDepth = 64;
+constexpr int kMaxSchemaDepth = 64;
 
 enum class Level : std::uint8_t { root, item, field };
 
@@ -38,7 +38,8 @@ class Checker {
 
   // Checks a schema that defines a field's structure.
   void structural(const Path& path, const Value& schema, Level level, int depth) {
-    if (depth > kMaxDepth) return errors_.forbidden(path, "must not be nested more than 64 deep");
+    if (depth > kMaxSchemaDepth)
+      return errors_.forbidden(path, "must not be nested more than 64 deep");
     StepLimit::check_time();
     type(path, schema, level);
     unsupported_features(path, schema);
@@ -284,7 +285,8 @@ class Checker {
   // Schemas in allOf, anyOf, oneOf and not may only constrain fields that `structure` defines.
   void logical_junctors(const Path& path, const Value& schema, const Value& structure,
                         const Path& structure_path, int depth) {
-    if (depth > kMaxDepth) return errors_.forbidden(path, "must not be nested more than 64 deep");
+    if (depth > kMaxSchemaDepth)
+      return errors_.forbidden(path, "must not be nested more than 64 deep");
     for (const std::string_view list : {"allOf", "anyOf", "oneOf"}) {
       const Value& branches = schema[list];
       if (list == "anyOf" && is_int_or_string_choice(branches)) continue;

@@ -56,10 +56,8 @@ constexpr std::string_view kValueRule =
     " or '12345', regex used for validation is "
     "'(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?')";
 
-bool is_digit(char c) noexcept { return c >= '0' && c <= '9'; }
 bool is_lower(char c) noexcept { return c >= 'a' && c <= 'z'; }
 bool is_upper(char c) noexcept { return c >= 'A' && c <= 'Z'; }
-bool is_lower_alnum(char c) noexcept { return is_lower(c) || is_digit(c); }
 bool is_alnum(char c) noexcept { return is_lower_alnum(c) || is_upper(c); }
 
 template <class F>

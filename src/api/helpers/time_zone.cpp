@@ -12,7 +12,7 @@ namespace {
 using std::chrono::seconds;
 
 constexpr std::size_t kHeaderBytes = 44;
-constexpr std::uint64_t kMaxEntries = 100'000;
+constexpr std::uint64_t kMaxZoneEntries = 100'000;
 
 Error corrupt_error(const char* what) {
   return Error{Code::bad_request, std::string("not a time zone file: ") + what};
@@ -47,7 +47,7 @@ Result<Header> read_header(std::string_view text) {
   };
   const Header h{count(0), count(1), count(2), count(3), count(4), count(5)};
   for (std::size_t i = 0; i < 6; ++i) {
-    if (count(i) > kMaxEntries) return corrupt_error("too many entries");
+    if (count(i) > kMaxZoneEntries) return corrupt_error("too many entries");
   }
   if (h.types == 0) return corrupt_error("no types");
   return h;

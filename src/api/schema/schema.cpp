@@ -5,6 +5,7 @@
 #include <unordered_map>
 
 #include "schema/schema_tables.hpp"
+#include "skiff/api/object.hpp"
 
 namespace skiff::api {
 namespace {
@@ -29,6 +30,10 @@ const Field* Type::field(std::string_view wanted) const noexcept {
   for (const Field& f : fields)
     if (f.name == wanted) return &f;
   return nullptr;
+}
+
+std::string api_version_of(const Resource& resource) {
+  return GroupVersion{std::string(resource.group), std::string(resource.version)}.to_string();
 }
 
 const Subresource* Resource::subresource(std::string_view wanted) const noexcept {

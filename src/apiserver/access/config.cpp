@@ -15,14 +15,14 @@ using api::Value;
 using Mode = Authorizer::Mode;
 
 constexpr std::size_t kMaxIssuers = 64;
-constexpr std::string_view kGroup = "apiserver.config.k8s.io/";
+constexpr std::string_view kConfigGroup = "apiserver.config.k8s.io/";
 
 Result<Value> read_document(const std::string& path, const char* kind) {
   SKIFF_TRY(const std::string text, files::read(path));
   auto document = api::parse_yaml(text);
   if (!document) return annotate(document.error(), path);
   const api::metav1::TypeMeta type(*document);
-  const bool known = type.api_version().starts_with(kGroup) && type.kind() == kind;
+  const bool known = type.api_version().starts_with(kConfigGroup) && type.kind() == kind;
   if (!known) return bad_request(path + ": expected a " + kind + " of apiserver.config.k8s.io/v1");
   return document;
 }

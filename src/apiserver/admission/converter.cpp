@@ -19,10 +19,6 @@ api::apiextensionsv1::WebhookConversion webhook_of(const api::Resource& resource
 
 Error conversion_error(std::string reason) { return {Code::internal, std::move(reason)}; }
 
-std::string api_version_of(const api::Resource& r) {
-  return api::GroupVersion{std::string(r.group), std::string(r.version)}.to_string();
-}
-
 Result<void> check_preserved(std::string_view field, const std::string& before,
                              const std::string& after) {
   if (before == after) return {};
@@ -31,7 +27,7 @@ Result<void> check_preserved(std::string_view field, const std::string& before,
 
 // `metadata` is what the document had when it was sent.
 Result<void> restore_and_validate(const api::Resource& to, Value metadata, Value& doc) {
-  const std::string expected = api_version_of(to);
+  const std::string expected = api::api_version_of(to);
   const api::metav1::PartialObjectMetadata converted(doc);
   if (converted.api_version() != expected) {
     return conversion_error(fmt::format("invalid groupVersion (expected {}, received {})", expected,
@@ -107,7 +103,7 @@ Task<Result<std::vector<Value>>> Converter::convert_with_webhook(api::ResourcePt
       .set_api_version("apiextensions.k8s.io/" + version)
       .request()
       .set_uid(uid)
-      .set_desired_api_version(api_version_of(*to))
+      .set_desired_api_version(api::api_version_of(*to))
       .set_objects(Value::array(std::move(documents)));
   auto response =
       co_await client_.call(webhook.client_config().json(), std::move(review), kTimeout);

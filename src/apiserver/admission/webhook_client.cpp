@@ -14,7 +14,7 @@ using api::Value;
 using api::admissionregistrationv1::WebhookClientConfig;
 
 constexpr std::size_t kMaxResponse = 6 * 1024 * 1024;
-constexpr std::int64_t kHttps = 443;
+constexpr std::int64_t kDefaultWebhookPort = 443;
 
 }  // namespace
 
@@ -29,8 +29,8 @@ Result<WebhookClient::Address> WebhookClient::address_of(WebhookClientConfig con
   const auto service = config.service();
   const std::string host = service.name() + "." + service.namespace_() + ".svc";
   Address out;
-  out.origin =
-      "https://" + host + ":" + std::to_string(service.has_port() ? service.port() : kHttps);
+  out.origin = "https://" + host + ":" +
+               std::to_string(service.has_port() ? service.port() : kDefaultWebhookPort);
   out.target = webhook_path(service.path()) + query;
   out.server_name = host;
   const auto endpoint = endpoint_of(registry_, service);

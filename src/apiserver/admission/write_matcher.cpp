@@ -13,7 +13,7 @@ namespace metav1 = api::metav1;
 using api::Value;
 using registry::Operation;
 
-bool matches_or_wildcard(const std::vector<std::string>& list, std::string_view wanted) {
+bool rule_lists(const std::vector<std::string>& list, std::string_view wanted) {
   return std::any_of(list.begin(), list.end(),
                      [&](const std::string& s) { return s == "*" || s == wanted; });
 }
@@ -73,10 +73,8 @@ std::vector<WriteRule> WriteRule::parse(
 
 bool WriteRule::matches(Operation operation, const api::Resource& resource,
                         std::string_view subresource, const std::string* name) const {
-  if (!matches_or_wildcard(operations, name_of(operation))) return false;
-  if (!matches_or_wildcard(groups, resource.group) ||
-      !matches_or_wildcard(versions, resource.version))
-    return false;
+  if (!rule_lists(operations, name_of(operation))) return false;
+  if (!rule_lists(groups, resource.group) || !rule_lists(versions, resource.version)) return false;
   if (scope == "Cluster" && resource.namespaced) return false;
   if (scope == "Namespaced" && !resource.namespaced) return false;
   if (name && !names.empty() && std::ranges::count(names, *name) == 0) return false;

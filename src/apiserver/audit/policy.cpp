@@ -6,6 +6,7 @@
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/audit.hpp"
 #include "skiff/apiserver/access.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -16,10 +17,6 @@ constexpr std::array<std::string_view, 4> kLevels = {"None", "Metadata", "Reques
                                                      "RequestResponse"};
 constexpr std::array<std::string_view, 4> kStages = {"RequestReceived", "ResponseStarted",
                                                      "ResponseComplete", "Panic"};
-
-bool has(const std::vector<std::string>& list, std::string_view what) {
-  return std::find(list.begin(), list.end(), what) != list.end();
-}
 
 Error invalid_policy(const std::string& what) {
   return {Code::bad_request, "audit policy: " + what};
@@ -48,7 +45,7 @@ bool resource_matches(const std::vector<std::string>& wanted, const RequestInfo&
   });
 }
 
-bool url_matches(const std::vector<std::string>& wanted, std::string_view path) {
+bool audit_url_matches(const std::vector<std::string>& wanted, std::string_view path) {
   return std::any_of(wanted.begin(), wanted.end(), [&](const std::string& entry) {
     if (entry == "*" || entry == path) return true;
     return entry.ends_with('*') &&
@@ -158,21 +155,21 @@ Result<AuditPolicy> AuditPolicy::parse(const Value& document) {
 }
 
 bool AuditPolicy::Rule::matches(const registry::User& user, const RequestInfo& r) const {
-  if (!users.empty() && !has(users, user.name)) return false;
+  if (!users.empty() && !contains(users, user.name)) return false;
   const bool in_group = std::any_of(user.groups.begin(), user.groups.end(),
-                                    [&](const std::string& g) { return has(groups, g); });
+                                    [&](const std::string& g) { return contains(groups, g); });
   if (!groups.empty() && !in_group) return false;
-  if (!verbs.empty() && !has(verbs, r.verb)) return false;
-  if (!urls.empty()) return !r.is_resource && url_matches(urls, r.path);
+  if (!verbs.empty() && !contains(verbs, r.verb)) return false;
+  if (!urls.empty()) return !r.is_resource && audit_url_matches(urls, r.path);
   if (resources.empty() && namespaces.empty()) return true;
   if (!r.is_resource) return false;
-  if (!namespaces.empty() && !has(namespaces, r.ns)) return false;
+  if (!namespaces.empty() && !contains(namespaces, r.ns)) return false;
   if (resources.empty()) return true;
   return std::any_of(resources.begin(), resources.end(), [&](const Resources& entry) {
     if (entry.group != r.group && entry.group != "*") return false;
     if (entry.resources.empty()) return true;
     return resource_matches(entry.resources, r) &&
-           (entry.names.empty() || has(entry.names, r.name));
+           (entry.names.empty() || contains(entry.names, r.name));
   });
 }
 

@@ -14,7 +14,7 @@ namespace {
 
 using api::Value;
 
-constexpr std::size_t kMaxDocument = 1U << 20U;
+constexpr std::size_t kMaxIssuerDocument = 1U << 20U;
 constexpr std::size_t kMaxToken = 64U << 10U;
 constexpr std::int64_t kNotBeforeLeeway = 300;  // seconds that a token may be from the future
 constexpr std::string_view kDiscovery = "/.well-known/openid-configuration";
@@ -42,7 +42,7 @@ Result<Value> decode_part(std::string_view text) {
 }  // namespace
 
 Result<std::vector<JsonWebKey>> parse_key_set(std::string_view json) {
-  SKIFF_TRY(const Value document, api::parse_json(json, {.max_bytes = kMaxDocument}));
+  SKIFF_TRY(const Value document, api::parse_json(json, {.max_bytes = kMaxIssuerDocument}));
   if (!document["keys"].is_array()) return Error{Code::bad_request, "not a JSON Web Key Set"};
   std::vector<JsonWebKey> out;
   for (const Value& one : document["keys"].items()) {
@@ -176,13 +176,13 @@ Task<Result<Value>> JwtIssuer::get(std::string url) {
   request.url = url;
   request.headers.add("Accept", "application/json");
   request.timeout = 10s;
-  request.max_body = kMaxDocument;
+  request.max_body = kMaxIssuerDocument;
   const auto response = co_await client_->request(std::move(request));
   if (!response) co_return annotate(response.error(), url);
   if (response->status != 200) {
     co_return Error{Code::unavailable, url + " returned " + std::to_string(response->status)};
   }
-  auto document = api::parse_json(response->body, {.max_bytes = kMaxDocument});
+  auto document = api::parse_json(response->body, {.max_bytes = kMaxIssuerDocument});
   if (!document) co_return annotate(document.error(), url);
   co_return std::move(*document);
 }

@@ -15,7 +15,7 @@ namespace authorizationv1 = api::authorizationv1;
 
 using api::Value;
 
-constexpr std::size_t kMaxResponse = 1U << 20U;
+constexpr std::size_t kMaxReviewResponse = 1U << 20U;
 constexpr std::size_t kMaxKey = 10'000;  // decisions for longer requests are not cached
 
 // Posts `document` to the webhook, and retries once if there is no response or a server error.
@@ -29,7 +29,7 @@ Task<Result<Value>> post(KubeconfigWebhook* client, Value document, Duration tim
     request.headers.add("Accept", "application/json");
     request.body = body;
     request.timeout = timeout;
-    request.max_body = kMaxResponse;
+    request.max_body = kMaxReviewResponse;
     const auto response = co_await client->request(std::move(request));
     if (response && response->status / 100 == 2) co_return api::parse_json(response->body);
     reason = response ? Error{Code::unavailable, "status " + std::to_string(response->status)}

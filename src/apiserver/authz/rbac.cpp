@@ -4,6 +4,7 @@
 
 #include "skiff/api/helpers/views.hpp"
 #include "skiff/api/views/rbac.hpp"
+#include "skiff/base/text.hpp"
 
 namespace skiff::apiserver {
 namespace {
@@ -14,12 +15,8 @@ using api::Value;
 
 constexpr std::string_view kPrefix = Rbac::kKeyPrefix;
 
-bool has(const std::vector<std::string>& list, std::string_view what) {
-  return std::find(list.begin(), list.end(), what) != list.end();
-}
-
 bool matches_or_wildcard(const std::vector<std::string>& list, std::string_view what) {
-  return has(list, what) || has(list, "*");
+  return contains(list, what) || contains(list, "*");
 }
 
 bool resource_matches(const std::vector<std::string>& list, std::string_view resource,
@@ -102,7 +99,7 @@ bool PolicyRule::allows(const Attributes& a) const {
   if (!a.is_resource) return url_matches(urls, a.path);
   return matches_or_wildcard(groups, a.group) &&
          resource_matches(resources, a.resource, a.subresource) &&
-         (names.empty() || has(names, a.name));
+         (names.empty() || contains(names, a.name));
 }
 
 bool PolicyRule::covered(const PolicyRule& other, const std::vector<const PolicyRule*>& owned,
@@ -114,7 +111,7 @@ bool PolicyRule::covered(const PolicyRule& other, const std::vector<const Policy
                             slash == std::string_view::npos ? "" : text.substr(slash + 1));
   };
   const auto name = [](const std::vector<std::string>& list, std::string_view text) {
-    return list.empty() || has(list, text);
+    return list.empty() || contains(list, text);
   };
   if (!comparisons.spend(owned.size())) return false;
   std::vector<const PolicyRule*> candidates;

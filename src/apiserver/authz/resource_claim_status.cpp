@@ -47,7 +47,7 @@ std::string node_of(resourcev1::AllocationResult allocation) {
 }
 
 // Returns true if the user's token is bound to a pod on `node`.
-bool runs_on(const User& user, const std::string& node) {
+bool is_bound_to_node(const User& user, const std::string& node) {
   return !node.empty() && std::ranges::any_of(user.extra, [&](const auto& extra) {
     return extra.first == kNodeNameExtra && extra.second == std::vector<std::string>{node};
   });
@@ -89,7 +89,7 @@ Result<void> admit_claim_status(AccessChecks& checks, const registry::AdmissionR
   }
   if (now.has_allocation()) {
     std::vector<std::string> verbs = {"arbitrary-node:update", "arbitrary-node:patch"};
-    if (runs_on(user, node_of(now.allocation()))) {
+    if (is_bound_to_node(user, node_of(now.allocation()))) {
       verbs.insert(verbs.begin(), {"associated-node:update", "associated-node:patch"});
     }
     for (const std::string& driver : changed_drivers(now.devices(), before.devices())) {

@@ -69,10 +69,6 @@ std::vector<Attributes> required_permissions(const User& user) {
   return out;
 }
 
-bool has(const std::vector<std::string>& names, std::string_view name) {
-  return std::ranges::find(names, name) != names.end();
-}
-
 bool runs_on(const User& user, const std::string& node) {
   return std::ranges::any_of(user.extra, [&](const auto& extra) {
     return extra.first == "authentication.kubernetes.io/node-name" &&
@@ -98,7 +94,7 @@ bool allows_constrained_impersonation(AccessChecks& checks, const User& real,
   if (permissions.front().resource == "serviceaccounts")
     return only_a_name && may_impersonate("serviceaccount");
   if (!is_node_user(impersonated.name))
-    return !has(impersonated.groups, "system:masters") && may_impersonate("user-info");
+    return !contains(impersonated.groups, "system:masters") && may_impersonate("user-info");
   if (!only_a_name) return false;
   const std::string node = impersonated.name.substr(kNode.size());
   permissions.front() = {.resource = "nodes", .name = node};
@@ -137,7 +133,8 @@ Result<UserPtr> impersonate(const Context& c, AccessChecks& checks) {
   }
   const bool anonymous = user->name == "system:anonymous";
   const char* implicit_group = anonymous ? "system:unauthenticated" : "system:authenticated";
-  if (!has(user->groups, implicit_group) && !has(user->groups, "system:unauthenticated")) {
+  if (!contains(user->groups, implicit_group) &&
+      !contains(user->groups, "system:unauthenticated")) {
     user->groups.emplace_back(implicit_group);
   }
   return UserPtr(std::move(user));

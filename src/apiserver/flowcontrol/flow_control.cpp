@@ -9,7 +9,7 @@ namespace {
 
 using api::Value;
 
-constexpr const char* kPrefix = "/flowcontrol.apiserver.k8s.io/";
+constexpr const char* kFlowControlPrefix = "/flowcontrol.apiserver.k8s.io/";
 constexpr std::string_view kSchemas = "/flowcontrol.apiserver.k8s.io/flowschemas/";
 constexpr const char* kCatchAll = "catch-all";
 constexpr std::size_t kBytesPerSeat = 100'000;
@@ -126,7 +126,7 @@ class FlowControl::WaitGuard {
 FlowControl::FlowControl(Env env, registry::Registry& registry, Options options)
     : env_(env),
       options_(options),
-      mirror_(registry.store(), kPrefix),
+      mirror_(registry.store(), kFlowControlPrefix),
       check_latency_(env.executor) {}
 
 FlowControl::~FlowControl() = default;

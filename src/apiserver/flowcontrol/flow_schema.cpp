@@ -14,7 +14,7 @@ namespace flowcontrolv1 = api::flowcontrolv1;
 using api::to_vector;
 
 // Validation ensures that "*" is the only element of its list.
-bool matches_or_wildcard(const std::vector<std::string>& list, std::string_view wanted) {
+bool matches_or_sole_wildcard(const std::vector<std::string>& list, std::string_view wanted) {
   if (list.size() == 1 && list.front() == "*") return true;
   return std::find(list.begin(), list.end(), wanted) != list.end();
 }
@@ -53,19 +53,20 @@ bool FlowSchema::Subjects::contain(const registry::User& user) const {
 }
 
 bool FlowSchema::ResourceRule::matches(const RequestInfo& info) const {
-  if (!matches_or_wildcard(verbs, info.verb) || !matches_or_wildcard(groups, info.group))
+  if (!matches_or_sole_wildcard(verbs, info.verb) || !matches_or_sole_wildcard(groups, info.group))
     return false;
   const bool resource =
       info.subresource.empty()
-          ? matches_or_wildcard(resources, info.resource)
-          : matches_or_wildcard(resources, info.resource + "/" + info.subresource);
+          ? matches_or_sole_wildcard(resources, info.resource)
+          : matches_or_sole_wildcard(resources, info.resource + "/" + info.subresource);
   if (!resource) return false;
-  return info.ns.empty() ? cluster_scope : matches_or_wildcard(namespaces, info.ns);
+  return info.ns.empty() ? cluster_scope : matches_or_sole_wildcard(namespaces, info.ns);
 }
 
 bool FlowSchema::PathRule::matches(const RequestInfo& info) const {
   const auto covered = [&](const std::string& rule) { return covers(rule, info.path); };
-  return matches_or_wildcard(verbs, info.verb) && std::any_of(paths.begin(), paths.end(), covered);
+  return matches_or_sole_wildcard(verbs, info.verb) &&
+         std::any_of(paths.begin(), paths.end(), covered);
 }
 
 FlowSchema FlowSchema::parse(const api::Value& doc) {

@@ -16,7 +16,7 @@ using api::Value;
 using registry::ObjectPtr;
 
 // Samples older than this are fetched again.
-constexpr Duration kCacheTtl = 5s;
+constexpr Duration kMetricsTtl = 5s;
 // Interval between the first two samples. A shorter one would be too noisy.
 constexpr Duration kInitialWindow = 1s;
 // Older samples are dropped, because a rate over such a long window would not be current.
@@ -106,7 +106,7 @@ std::optional<Value> usage_between(const UsageSample& before, const UsageSample&
 }
 
 bool UsageCollector::is_fresh(const Node& node) const {
-  return node.latest && env_.clock->wall() - node.latest->node.at < kCacheTtl;
+  return node.latest && env_.clock->wall() - node.latest->node.at < kMetricsTtl;
 }
 
 Task<void> UsageCollector::read(std::string name) {

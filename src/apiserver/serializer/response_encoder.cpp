@@ -38,10 +38,6 @@ std::string object_prefix(std::string_view kind, std::string_view api_version,
   return out;
 }
 
-std::string api_version_of(const api::Resource& resource) {
-  return api::GroupVersion{std::string(resource.group), std::string(resource.version)}.to_string();
-}
-
 std::string list_kind(const api::Resource& resource) {
   if (resource.custom) return std::string(resource.custom->list_kind);
   return std::string(resource.kind) + "List";
@@ -52,7 +48,7 @@ std::string list_kind(const api::Resource& resource) {
 std::string type_meta_prefix(const api::Resource& resource) {
   if (resource.custom) return "{";
   return R"({"kind":")" + std::string(resource.kind) + R"(","apiVersion":")" +
-         api_version_of(resource) + R"(",)";
+         api::api_version_of(resource) + R"(",)";
 }
 
 void append_partial(std::string& out, const Form& form, std::string_view object) {
@@ -194,7 +190,7 @@ http::Buffers protobuf_list(const ResponseFormat& format, const registry::Listin
                             std::string_view metadata) {
   const bool partial = format.form.shape != Shape::object;
   const std::string api_version =
-      partial ? std::string(format.form.meta_version) : api_version_of(*format.resource);
+      partial ? std::string(format.form.meta_version) : api::api_version_of(*format.resource);
   const std::string kind = partial ? "PartialObjectMetadata" : std::string(format.resource->kind);
   const api::Type* type = partial ? protobuf::type_of(api_version, kind) : format.resource->type;
   std::vector<std::string> items;
@@ -231,7 +227,7 @@ Result<http::Buffers> encode_body(const ResponseFormat& format, const registry::
   http::Buffers out;
   out.reserve(2 * listing.items.size() + 2);
   out.emplace_back(
-      object_prefix(list_kind(*format.resource), api_version_of(*format.resource), metadata) +
+      object_prefix(list_kind(*format.resource), api::api_version_of(*format.resource), metadata) +
       R"(,"items":[)");
   const std::string type_prefix = type_meta_prefix(*format.resource);
   for (std::size_t i = 0; i < listing.items.size(); ++i) {

@@ -8,7 +8,7 @@ namespace skiff::controllers {
 namespace {
 
 constexpr int kNameAttempts = 10;
-constexpr std::size_t kMaxPrefixLength = 223;  // revision name prefix limit, as upstream
+constexpr std::size_t kMaxRevisionPrefix = 223;  // revision name prefix limit, as upstream
 
 Value sorted_members(const Value& value) {
   if (value.is_array()) {
@@ -87,7 +87,7 @@ Document<appsv1::ControllerRevision> new_revision(Owner owner, std::string_view 
   const std::string hash = template_hash(data, collisions);
   Document<appsv1::ControllerRevision> revision;
   const auto metadata = revision.edit().metadata();
-  metadata.set_name(owner.name().substr(0, kMaxPrefixLength) + "-" + hash)
+  metadata.set_name(owner.name().substr(0, kMaxRevisionPrefix) + "-" + hash)
       .set_namespace(owner.ns())
       .set_labels(owner.spec().template_().metadata().labels());
   metadata.labels().set(hash_label, hash);

@@ -36,7 +36,7 @@ std::vector<std::string> pools_of(ResourceClaim claim) {
 }
 
 // The NoExecute taints by device. They point into `slice`.
-std::map<std::string_view, std::vector<DeviceTaint>> evicting_taints(ResourceSlice slice) {
+std::map<std::string_view, std::vector<DeviceTaint>> evicting_device_taints(ResourceSlice slice) {
   std::map<std::string_view, std::vector<DeviceTaint>> out;
   for (const resourcev1::Device device : slice.spec().devices()) {
     for (const DeviceTaint taint : device.taints()) {
@@ -88,7 +88,7 @@ class DeviceTaintEviction final : public LoopController {
 
   void watch(WorkQueue& queue) override {
     slices_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      if (evicting_taints(*previous) == evicting_taints(*current)) return;
+      if (evicting_device_taints(*previous) == evicting_device_taints(*current)) return;
       const std::string key = pool_key(current ? *current : *previous);
       for (const auto& claim : claims_.by_index(kByPool, key)) enqueue_consumers(queue, *claim);
     });

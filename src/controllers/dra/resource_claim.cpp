@@ -13,7 +13,7 @@ namespace {
 using resourcev1::ResourceClaimTemplate;
 
 constexpr const char* kEntryAnnotation = "resource.kubernetes.io/pod-claim-name";
-constexpr const char* kPodsByClaim = "device claim";
+constexpr const char* kPodsByDeviceClaim = "device claim";
 constexpr const char* kPodsByTemplate = "device claim template";
 constexpr const char* kClaimsByConsumer = "uid of a consumer";
 constexpr const char* kClaimsByPod = "uid of the pod it was made for";
@@ -178,7 +178,7 @@ class PodClaimController final : public LoopController {
         pods_(resource<corev1::Pod>()),
         claims_(resource<ResourceClaim>()),
         templates_(resource<ResourceClaimTemplate>()) {
-    pods_.add_index(kPodsByClaim,
+    pods_.add_index(kPodsByDeviceClaim,
                     [](corev1::Pod pod) { return keys_in(pod.ns(), claims_of(pod)); });
     pods_.add_index(kPodsByTemplate,
                     [](corev1::Pod pod) { return keys_in(pod.ns(), templates_of(pod)); });
@@ -198,7 +198,7 @@ class PodClaimController final : public LoopController {
     // A claim that is deleted while its pod exists is recreated.
     claims_.add_handler([this, &queue](const auto& previous, const auto& current) {
       ResourceClaim claim = current ? *current : *previous;
-      for (const auto& pod : pods_.by_index(kPodsByClaim, claim.key().to_string())) {
+      for (const auto& pod : pods_.by_index(kPodsByDeviceClaim, claim.key().to_string())) {
         queue.add(pod->key());
       }
       const metav1::OwnerReference owner = owning_pod(claim);

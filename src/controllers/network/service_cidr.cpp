@@ -7,7 +7,7 @@
 namespace skiff::controllers {
 namespace {
 
-constexpr const char* kFinalizer = "networking.k8s.io/service-cidr-finalizer";
+constexpr const char* kServiceCidrFinalizer = "networking.k8s.io/service-cidr-finalizer";
 constexpr Duration kDeletionGracePeriod = 10s;  // until no server allocates from the range
 
 class ServiceCidrController final : public LoopController {
@@ -44,11 +44,11 @@ class ServiceCidrController final : public LoopController {
     const Ptr<ServiceCIDR> range = ranges_.get(key);
     if (!range) co_return outcome;
     if (range->deleting()) co_return co_await finalize(range);
-    if (range->has_finalizer(kFinalizer)) {
+    if (range->has_finalizer(kServiceCidrFinalizer)) {
       SKIFF_CO_CHECK(
           co_await set_ready(range, "True", "", "Kubernetes Service CIDR is ready", &outcome));
     } else {
-      SKIFF_CO_CHECK(co_await ranges_.add_finalizer(range, kFinalizer, &outcome));
+      SKIFF_CO_CHECK(co_await ranges_.add_finalizer(range, kServiceCidrFinalizer, &outcome));
     }
     co_return outcome;
   }
@@ -63,7 +63,7 @@ class ServiceCidrController final : public LoopController {
 
   Task<Result<Outcome>> finalize(Ptr<ServiceCIDR> range) {
     Outcome outcome;
-    if (!range->has_finalizer(kFinalizer)) co_return outcome;
+    if (!range->has_finalizer(kServiceCidrFinalizer)) co_return outcome;
     if (!can_delete(*range, ranges_.list(), addresses_.list())) {
       SKIFF_CO_CHECK(
           co_await set_ready(range, "False", "Terminating",
@@ -80,7 +80,7 @@ class ServiceCidrController final : public LoopController {
       outcome.requeue_after = left;
       co_return outcome;
     }
-    SKIFF_CO_CHECK(co_await ranges_.remove_finalizer(range, kFinalizer, &outcome));
+    SKIFF_CO_CHECK(co_await ranges_.remove_finalizer(range, kServiceCidrFinalizer, &outcome));
     co_return outcome;
   }
 

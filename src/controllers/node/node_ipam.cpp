@@ -12,7 +12,7 @@ namespace {
 // Each allocation depends on all others, so a single key serializes them.
 const NamespacedName kAllNodes{"", "all nodes"};
 // A deleted node's CIDR becomes free once its pods are removed.
-constexpr Duration kRecheckPeriod = 15s;
+constexpr Duration kIpamRecheckPeriod = 15s;
 
 constexpr const char* kPodsByCidr = "nodeipam: family and number of the range";
 
@@ -205,7 +205,7 @@ Task<Result<Outcome>> NodeIpamController::reconcile(NamespacedName) {
   std::vector<Ptr<corev1::Node>> unassigned;
   const Assignments assignments = assign_cidrs(nodes, &unassigned);
   report_exhaustion(unassigned);
-  if (!unassigned.empty()) outcome.requeue_after = kRecheckPeriod;
+  if (!unassigned.empty()) outcome.requeue_after = kIpamRecheckPeriod;
   std::vector<Write> writes;
   for (const auto& [node, ranges] : assignments) writes.push_back(pod_cidr_patch(*node, ranges));
   if (writes.empty()) co_return outcome;

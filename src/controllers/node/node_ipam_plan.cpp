@@ -10,7 +10,7 @@ namespace {
 // At most 2^16 subnets of a range are used, which is more than the largest clusters have nodes.
 constexpr unsigned kMaxBits = 16;
 
-bool older(const Ptr<corev1::Node>& a, const Ptr<corev1::Node>& b) {
+bool older_node(const Ptr<corev1::Node>& a, const Ptr<corev1::Node>& b) {
   return std::pair(created_at(*a), a->name()) < std::pair(created_at(*b), b->name());
 }
 
@@ -112,7 +112,7 @@ std::optional<std::pair<Ptr<corev1::Node>, Ptr<corev1::Node>>> CidrAllocator::se
       take(number, node);
     }
   }
-  if (conflict && older(conflict->second, conflict->first))
+  if (conflict && older_node(conflict->second, conflict->first))
     std::swap(conflict->first, conflict->second);
   return conflict;
 }

@@ -373,7 +373,7 @@ Task<void> wait_for_interruption(boost::asio::signal_set* signals) {
   co_await signals->async_wait(boost::asio::use_awaitable);
 }
 
-Task<void> store_result(Task<Result<void>> work, Result<void>* result) {
+Task<void> store_outcome(Task<Result<void>> work, Result<void>* result) {
   Result<void> done = co_await std::move(work);
   co_await yield();  // a cancelled request must not replace the cause
   *result = std::move(done);
@@ -383,7 +383,7 @@ Task<void> store_result(Task<Result<void>> work, Result<void>* result) {
 Task<Result<void>> unless_interrupted(Env env, Task<Result<void>> work) {
   boost::asio::signal_set signals(env.executor, SIGINT, SIGTERM);
   Result<void> result = Error{Code::canceled, "interrupted"};
-  co_await race(store_result(std::move(work), &result), wait_for_interruption(&signals));
+  co_await race(store_outcome(std::move(work), &result), wait_for_interruption(&signals));
   co_return result;
 }
 

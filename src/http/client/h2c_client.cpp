@@ -15,8 +15,8 @@
 namespace skiff::http {
 namespace {
 
-constexpr std::int32_t kConnectionWindow = 4 << 20;
-constexpr std::size_t kWriteBatchBytes = 128 * 1024;
+constexpr std::int32_t kClientConnectionWindow = 4 << 20;
+constexpr std::size_t kClientWriteBatchBytes = 128 * 1024;
 // Detects a failed host, so that new requests are not sent on a dead connection.
 constexpr unsigned kTcpUserTimeoutMs = 10'000;
 
@@ -188,7 +188,7 @@ H2cConnection::H2cConnection(const Env& env, const ClientOptions& options, int f
   const nghttp2_settings_entry settings[] = {
       {NGHTTP2_SETTINGS_ENABLE_PUSH, 0}, {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, kH2cWindowBytes}};
   nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings, std::size(settings));
-  nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kConnectionWindow);
+  nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0, kClientConnectionWindow);
 }
 
 std::int32_t H2cConnection::submit(OutgoingFields fields, StreamState& state) {
@@ -231,7 +231,7 @@ Task<void> H2cConnection::read() {
 Task<void> H2cConnection::write() {
   for (;;) {
     Outgoing out;
-    for (ssize_t size = 1; size > 0 && out.head.size() < kWriteBatchBytes;) {
+    for (ssize_t size = 1; size > 0 && out.head.size() < kClientWriteBatchBytes;) {
       const std::uint8_t* frames = nullptr;
       size = nghttp2_session_mem_send(session_, &frames);
       if (size < 0) co_return;

@@ -11,6 +11,14 @@ namespace skiff::http {
 namespace beast = boost::beast;
 namespace ws = boost::beast::websocket;
 
+void WebSocketLower::spawn(const Executor& executor, Task<Transferred> task,
+                           asio::cancellation_slot slot, std::function<void(Transferred)> done) {
+  auto finish = [done = std::move(done)](const std::exception_ptr& error, Transferred result) {
+    done(error ? Transferred{asio::error::operation_aborted, 0} : result);
+  };
+  asio::co_spawn(executor, std::move(task), asio::bind_cancellation_slot(slot, std::move(finish)));
+}
+
 Task<WebSocketLower::Transferred> WebSocketLower::read(std::span<char> into) {
   if (bytes_ == nullptr || into.empty()) co_return Transferred{};
   Transferred result;

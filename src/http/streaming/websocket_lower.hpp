@@ -71,17 +71,18 @@ class WebSocketLower {
   Task<Transferred> write(Buffers bytes);
   Task<Result<void>> send_handshake();
 
+  // Not a template: co_spawn takes long to compile, and Beast has many types of handlers.
+  static void spawn(const Executor& executor, Task<Transferred> task, asio::cancellation_slot slot,
+                    std::function<void(Transferred)> done);
+
   // Runs `task` as an operation of Asio's, which can be cancelled like one.
   template <class Handler>
   auto start(Task<Transferred> task, Handler& handler) {
     auto initiate = [](auto done, Executor executor, Task<Transferred> work) {
       const auto slot = asio::get_associated_cancellation_slot(done);
-      auto finish = [done = std::move(done)](std::exception_ptr error, Transferred result) mutable {
-        if (error) result = {asio::error::operation_aborted, 0};
-        std::move(done)(result.error, result.bytes);
-      };
-      asio::co_spawn(executor, std::move(work),
-                     asio::bind_cancellation_slot(slot, std::move(finish)));
+      const auto shared = std::make_shared<decltype(done)>(std::move(done));
+      spawn(executor, std::move(work), slot,
+            [shared](Transferred result) { std::move (*shared)(result.error, result.bytes); });
     };
     return asio::async_initiate<Handler, void(ErrorCode, std::size_t)>(std::move(initiate), handler,
                                                                        executor_, std::move(task));

@@ -114,7 +114,7 @@ Result<CredentialProvider> read_provider(const std::string& field,
   return out;
 }
 
-Result<std::vector<std::string>> files_of(const std::string& path) {
+Result<std::vector<std::string>> config_files(const std::string& path) {
   std::error_code ec;
   if (!std::filesystem::is_directory(path, ec)) return std::vector{path};
   std::vector<std::string> files;
@@ -133,7 +133,7 @@ Result<std::vector<std::string>> files_of(const std::string& path) {
 Result<std::vector<CredentialProvider>> read_credential_providers(const std::string& path,
                                                                   const std::string& bin_dir) {
   std::vector<CredentialProvider> out;
-  SKIFF_TRY(const std::vector<std::string> files, files_of(path));
+  SKIFF_TRY(const std::vector<std::string> files, config_files(path));
   for (const std::string& file : files) {
     SKIFF_TRY(const std::string text, files::read(file));
     const auto document = api::parse_yaml(text);

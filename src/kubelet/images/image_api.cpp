@@ -22,7 +22,7 @@ Result<std::string> read_chunk(int fd, off_t from) {
   return chunk;
 }
 
-http::Response json(const api::Value& value) {
+http::Response image_response(const api::Value& value) {
   http::Buffers body;
   body.emplace_back(api::to_json(value));
   return http::Response::make(200, "application/json", std::move(body));
@@ -36,7 +36,7 @@ http::Response to_response(const std::vector<runtime::PullProgress>& pulls) {
     item.set("total", static_cast<std::int64_t>(pull.total));
     items.push_back(std::move(item));
   }
-  return json(api::Value::object({{"items", std::move(items)}}));
+  return image_response(api::Value::object({{"items", std::move(items)}}));
 }
 
 http::Response to_response(const Result<std::vector<runtime::Image>>& images) {
@@ -49,7 +49,7 @@ http::Response to_response(const Result<std::vector<runtime::Image>>& images) {
   for (const runtime::Image& image : *images) items.push_back(runtime::to_value(image));
   api::Value list = api::Value::object();
   list.set("items", std::move(items));
-  return json(list);
+  return image_response(list);
 }
 
 }  // namespace

@@ -26,7 +26,7 @@ constexpr Duration kExpiryRetryPeriod = 10min;
 constexpr Duration kPurgeTimeout = 1min;
 constexpr Duration kCacheSyncTimeout = 3s;  // delays evictions
 
-client::ListOptions on_node(const std::string& node) {
+client::ListOptions volumes_on_node(const std::string& node) {
   client::ListOptions options;
   options.label_selector = std::string(wellknown::local_path::kNode) + "=" + node;
   return options;
@@ -106,8 +106,8 @@ Result<CString> host_volume_path(const Options& options, corev1::PersistentVolum
 LocalVolumes::LocalVolumes(Env env, client::Client& client, const Options& options)
     : env_(env),
       informers_(env, client),
-      volumes_(client,
-               informers_.get(client::resources::kPersistentVolumes, on_node(options.node_name))),
+      volumes_(client, informers_.get(client::resources::kPersistentVolumes,
+                                      volumes_on_node(options.node_name))),
       options_(options),
       changed_(env.executor) {}
 
@@ -168,7 +168,7 @@ Task<Result<std::vector<ReleasedVolume>>> LocalVolumes::list_unreferenced(Offlin
   // The cache can be behind, for example until the watch notices that a snapshot was restored.
   const auto current =
       co_await with_timeout(*env_.clock, kCacheSyncTimeout, "listing PersistentVolumes",
-                            volumes_.uncached().list("", on_node(options_.node_name)));
+                            volumes_.uncached().list("", volumes_on_node(options_.node_name)));
   if (!current && offline == Offline::fail) co_return current.error();
   const auto referenced = referenced_names(current ? current->items : volumes_.list());
   std::erase_if(released, [&](const ReleasedVolume& v) { return referenced.contains(v.name); });

@@ -10,7 +10,7 @@ using store::Record;
 
 namespace {
 
-constexpr Duration kRetryDelay = std::chrono::seconds(1);
+constexpr Duration kLogRetryDelay = std::chrono::seconds(1);
 constexpr std::size_t kMaxBufferedBatches = 8;  // in multiples of the batch size
 
 std::size_t cost(const Record& record) {
@@ -159,7 +159,7 @@ Task<void> InnerLog::reopen(const std::function<Result<std::unique_ptr<store::Lo
     }
     failure_ = "failed to create a new database: " + opened.error().message;
     throttled_log_("repair", "failed to create a new database", opened.error());
-    co_await env_.clock->sleep_for(kRetryDelay);
+    co_await env_.clock->sleep_for(kLogRetryDelay);
   }
 }
 
@@ -172,7 +172,7 @@ Task<void> InnerLog::replace(store::Recovered at, store::Records state) {
     if (outcome) break;
     failure_ = "failed to install snapshot: " + outcome.error().message;
     throttled_log_("snapshot", "failed to install snapshot", outcome.error());
-    co_await env_.clock->sleep_for(kRetryDelay);
+    co_await env_.clock->sleep_for(kLogRetryDelay);
   }
   failure_.clear();
   buffer_.clear();

@@ -16,7 +16,7 @@ using rbacv1::ClusterRole;
 using rbacv1::ClusterRoleBinding;
 
 constexpr std::string_view kAutoUpdate = "rbac.authorization.kubernetes.io/autoupdate";
-constexpr std::string_view kGroup = "rbac.authorization.k8s.io";
+constexpr std::string_view kRbacGroup = "rbac.authorization.k8s.io";
 constexpr std::string_view kAggregatePart = "system:aggregate-to-";
 constexpr std::string_view kController = "system:controller:";
 
@@ -110,7 +110,7 @@ bool add_missing(api::ListEditor<T> list, api::ListView<T> wanted) {
 }
 
 std::string aggregate_label(std::string_view role) {
-  return std::string(kGroup) + "/aggregate-to-" + std::string(role);
+  return std::string(kRbacGroup) + "/aggregate-to-" + std::string(role);
 }
 
 // Roles by "NAMESPACE/NAME".
@@ -178,7 +178,7 @@ void add_subject(Value& binding, std::string_view kind, std::string_view name) {
   if (kind == "ServiceAccount") {
     subject.set_kind(kind).set_name(name).set_namespace("kube-system");
   } else {
-    subject.set_api_group(kGroup).set_kind(kind).set_name(name);
+    subject.set_api_group(kRbacGroup).set_kind(kind).set_name(name);
   }
 }
 
@@ -186,7 +186,7 @@ Value binding_to(ClusterRole role, std::string_view name) {
   Value doc = default_object(role.kind() + "Binding", name, role.ns());
   api::edit<ClusterRoleBinding>(doc)
       .role_ref()
-      .set_api_group(kGroup)
+      .set_api_group(kRbacGroup)
       .set_kind(role.kind())
       .set_name(role.name());
   return doc;

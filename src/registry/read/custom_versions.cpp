@@ -11,10 +11,6 @@
 namespace skiff::registry {
 namespace {
 
-std::string api_version_of(const api::Resource& r) {
-  return api::GroupVersion{std::string(r.group), std::string(r.version)}.to_string();
-}
-
 // Selectors can be evaluated only after conversion, so this tracks the objects that the client
 // knows do not match. It may know any other object from a list.
 class ConvertingWatcher final : public Watcher {
@@ -78,7 +74,7 @@ bool converts_by_webhook(const api::Resource& served) {
 
 Task<Result<void>> convert_items(Core* core, api::ResourcePtr served, std::vector<ItemPtr>* items) {
   if (!converts_by_webhook(*served)) co_return Result<void>();
-  const std::string wanted = api_version_of(*served);
+  const std::string wanted = api::api_version_of(*served);
   std::vector<std::size_t> others;
   std::vector<Value> documents;
   for (std::size_t i = 0; i < items->size(); ++i) {

@@ -11,10 +11,6 @@
 namespace skiff::registry {
 namespace {
 
-std::string api_version_of(const api::Resource& resource) {
-  return api::GroupVersion{std::string(resource.group), std::string(resource.version)}.to_string();
-}
-
 // The versions that one kind is served in; managers may have written in any of them. After
 // construction it does not use the catalog, so it may be used on a worker thread.
 class ServedVersions final : public api::KindVersions {
@@ -98,7 +94,7 @@ bool replaces_builtin(const Extensions& extensions, const api::Resource& r, cons
 // An api::FieldWrite with the data that it points to.
 struct FieldWriteState {
   FieldWriteState(const Core& core, const Target& target, const WriteContext& context)
-      : api_version(api_version_of(*target.resource)),
+      : api_version(api::api_version_of(*target.resource)),
         now(core.now()),
         ignored(ignored_fields(*target.resource, target.subresource)),
         versions(core.catalog, target.resource) {

@@ -50,7 +50,7 @@ api::Value load_record(const std::string& path) {
 
 bool exists(const std::string& path) { return ::access(path.c_str(), F_OK) == 0; }
 
-std::vector<std::string> names_in(const std::string& path) {
+std::vector<std::string> directory_entries(const std::string& path) {
   std::vector<std::string> names;
   sys::real_system().list_directory(path.c_str(), names);
   return names;
@@ -71,13 +71,13 @@ Result<RecoveredState> open_state_directory(const Layout& layout) {
     found.overlay = false;
     found.overlay_error = probed.error().message;
   }
-  for (const auto& id : names_in(layout.sandboxes())) {
+  for (const auto& id : directory_entries(layout.sandboxes())) {
     RecoveredSandbox s;
     s.id = id;
     if (exists(layout.sandbox(id) + "/ready"))
       s.record = load_record(layout.sandbox(id) + "/sandbox.json");
     s.stopped = exists(layout.sandbox(id) + "/stopped");
-    for (const auto& cid : names_in(layout.containers(id))) {
+    for (const auto& cid : directory_entries(layout.containers(id))) {
       api::Value record = load_record(layout.container(id, cid) + "/container.json");
       if (record.is_null()) {
         s.incomplete.push_back(cid);
@@ -132,16 +132,16 @@ void sweep_files(const Layout& layout, const std::set<std::string>& sandboxes,
   };
   std::set<std::string> pins;
   for (const auto& id : sandboxes) pins.insert(layout.netns(id));
-  for (const auto& name : names_in(layout.netns_dir)) {
+  for (const auto& name : directory_entries(layout.netns_dir)) {
     const std::string path = layout.netns_dir + "/" + name;
     if (path.starts_with(layout.netns_prefix()) && !pins.contains(path)) {
       log_failure(sys::unpin_namespace(path));
     }
   }
-  for (const auto& id : names_in(layout.writable_layers())) {
+  for (const auto& id : directory_entries(layout.writable_layers())) {
     if (containers.count(id) == 0) log_failure(remove_all(layout.layer(id)));
   }
-  for (const auto& id : names_in(layout.all_shared_files())) {
+  for (const auto& id : directory_entries(layout.all_shared_files())) {
     if (!sandboxes.contains(id)) log_failure(remove_all(layout.shared_files(id)));
   }
   for (const char* qos : qos_classes) {
@@ -167,8 +167,8 @@ void sweep_files(const Layout& layout, const std::set<std::string>& sandboxes,
 std::set<std::string> recorded_images(const std::string& state_dir) {
   const Layout layout{state_dir, "", ""};
   std::set<std::string> images;
-  for (const std::string& sandbox : names_in(layout.sandboxes())) {
-    for (const std::string& id : names_in(layout.containers(sandbox))) {
+  for (const std::string& sandbox : directory_entries(layout.sandboxes())) {
+    for (const std::string& id : directory_entries(layout.containers(sandbox))) {
       const api::Value record = load_record(layout.container(sandbox, id) + "/container.json");
       const ContainerConfig config = container_config(record["config"]);
       images.insert(config.image_id);
@@ -293,7 +293,7 @@ Task<void> RuntimeImpl::remove_incomplete(std::string id) {
     SandboxConfig config =
         sandbox_config(load_record(layout.sandbox(id) + "/sandbox.json")["config"]);
     std::vector<std::string> containers;
-    if (!config.uid.empty()) containers = names_in(layout.containers(id));
+    if (!config.uid.empty()) containers = directory_entries(layout.containers(id));
     SKIFF_CHECK(release_sandbox(layout, config, id, containers, *cgroups));
     for (const auto& c : containers) {
       SKIFF_CHECK(remove_container_files(layout, config, id, c, *cgroups));

@@ -16,7 +16,7 @@ constexpr std::size_t kMaxLayers = 512;  // overlayfs takes 500 lower directorie
 constexpr std::size_t kMaxLayerUrls = 8;
 constexpr api::ParseLimits kLimits{8U << 20U, 100};
 
-std::vector<std::string> strings(const Value& array) {
+std::vector<std::string> string_items(const Value& array) {
   std::vector<std::string> out;
   for (const auto& v : array.items()) out.push_back(v.as_string());
   return out;
@@ -64,7 +64,7 @@ Result<Descriptor> descriptor(const Value& v) {
   d.media_type = v["mediaType"].as_string();
   d.digest = v["digest"].as_string();
   d.size = static_cast<std::uint64_t>(std::max<std::int64_t>(0, v["size"].as_int()));
-  for (std::string& url : strings(v["urls"])) {
+  for (std::string& url : string_items(v["urls"])) {
     const bool supported = url.starts_with("https://") || url.starts_with("http://");
     if (supported && d.urls.size() < kMaxLayerUrls) d.urls.push_back(std::move(url));
   }
@@ -88,9 +88,9 @@ Result<ConfigDocument> parse_config(std::string_view json) {
   ConfigDocument out;
   const Value& config = field_in_any_case(doc, "config");
   const auto c = [&](const char* name) -> const Value& { return field_in_any_case(config, name); };
-  out.config.entrypoint = strings(c("Entrypoint"));
-  out.config.cmd = strings(c("Cmd"));
-  out.config.env = strings(c("Env"));
+  out.config.entrypoint = string_items(c("Entrypoint"));
+  out.config.cmd = string_items(c("Cmd"));
+  out.config.env = string_items(c("Env"));
   out.config.working_dir = c("WorkingDir").as_string();
   out.config.user = c("User").as_string();
   out.config.stop_signal = c("StopSignal").as_string();
@@ -99,7 +99,7 @@ Result<ConfigDocument> parse_config(std::string_view json) {
   for (const auto& m : c("Labels").members()) out.config.labels[m.name] = m.value.as_string();
   out.architecture = doc["architecture"].as_string();
   out.os = doc["os"].as_string();
-  for (const auto& id : strings(doc["rootfs"]["diff_ids"])) {
+  for (const auto& id : string_items(doc["rootfs"]["diff_ids"])) {
     out.diff_ids.push_back(sha256_digest_hex(id));
     if (out.diff_ids.back().empty()) {
       return corrupt_image(fmt::format("\"{}\" is not a sha256 digest", id));
@@ -178,8 +178,8 @@ Result<std::vector<DockerArchiveEntry>> parse_docker_manifest(std::string_view j
   if (!doc) return corrupt_image("manifest.json: " + doc.error().message);
   std::vector<DockerArchiveEntry> images;
   for (const auto& item : doc->items()) {
-    DockerArchiveEntry image{item["Config"].as_string(), strings(item["RepoTags"]),
-                             strings(item["Layers"])};
+    DockerArchiveEntry image{item["Config"].as_string(), string_items(item["RepoTags"]),
+                             string_items(item["Layers"])};
     if (image.config.empty()) return corrupt_image("manifest.json names no configuration");
     images.push_back(std::move(image));
   }

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 
+#include "skiff/base/text.hpp"
 #include "skiff/runtime/image_names.hpp"
 
 namespace skiff::runtime {
@@ -12,8 +13,6 @@ constexpr std::size_t kMaxName = 255;
 
 bool is_lower(char c) { return c >= 'a' && c <= 'z'; }
 bool is_upper(char c) { return c >= 'A' && c <= 'Z'; }
-bool is_digit(char c) { return c >= '0' && c <= '9'; }
-bool is_word_char(char c) { return is_lower(c) || is_upper(c) || is_digit(c) || c == '_'; }
 
 // Runs of [a-z0-9] joined by one of ".", "_", "__" or any number of "-".
 bool is_path_component(std::string_view s) {

@@ -11,13 +11,13 @@ namespace {
 
 using api::Value;
 
-Value strings(const std::vector<std::string>& list) {
+Value string_array(const std::vector<std::string>& list) {
   Value out = Value::array();
   for (const auto& s : list) out.push_back(s);
   return out;
 }
 
-Value strings(std::initializer_list<const char*> list) {
+Value string_array(std::initializer_list<const char*> list) {
   Value out = Value::array();
   for (const char* s : list) out.push_back(s);
   return out;
@@ -96,8 +96,8 @@ Result<Value> process(const OciInputs& in) {
   Value out = Value::object();
   if (c.tty) out.set("terminal", true);
   out.set("user", std::move(user));
-  out.set("args", strings(command));
-  out.set("env", strings(environment(in)));
+  out.set("args", string_array(command));
+  out.set("env", string_array(environment(in)));
   out.set("cwd", cwd);
   out.set("capabilities", std::move(caps));
   if (!limits.empty()) out.set("rlimits", std::move(limits));
@@ -117,7 +117,7 @@ Value mount(std::string_view target, std::string_view type, std::string_view sou
 }
 
 Value bind_mount(const Mount& m) {
-  Value options = strings({"rbind"});
+  Value options = string_array({"rbind"});
   switch (m.propagation) {
     case Propagation::none:
       options.push_back("rprivate");
@@ -141,16 +141,18 @@ Value bind_mount(const Mount& m) {
 void add_system_mounts(const OciInputs& in, Value& out) {
   const bool privileged = in.container->security.privileged;
   const char* access = privileged ? "rw" : "ro";
-  out.push_back(mount("/proc", "proc", "proc", strings({"nosuid", "noexec", "nodev"})));
+  out.push_back(mount("/proc", "proc", "proc", string_array({"nosuid", "noexec", "nodev"})));
   out.push_back(mount("/dev", "tmpfs", "tmpfs",
-                      strings({"nosuid", "strictatime", "mode=755", "size=65536k"})));
+                      string_array({"nosuid", "strictatime", "mode=755", "size=65536k"})));
+  out.push_back(mount(
+      "/dev/pts", "devpts", "devpts",
+      string_array({"nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"})));
   out.push_back(
-      mount("/dev/pts", "devpts", "devpts",
-            strings({"nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"})));
-  out.push_back(mount("/dev/mqueue", "mqueue", "mqueue", strings({"nosuid", "noexec", "nodev"})));
-  out.push_back(mount("/sys", "sysfs", "sysfs", strings({"nosuid", "noexec", "nodev", access})));
+      mount("/dev/mqueue", "mqueue", "mqueue", string_array({"nosuid", "noexec", "nodev"})));
+  out.push_back(
+      mount("/sys", "sysfs", "sysfs", string_array({"nosuid", "noexec", "nodev", access})));
   out.push_back(mount("/sys/fs/cgroup", "cgroup", "cgroup",
-                      strings({"nosuid", "noexec", "nodev", "relatime", access})));
+                      string_array({"nosuid", "noexec", "nodev", "relatime", access})));
 }
 
 // Adds the pod's shared mounts, unless the container overrides them.
@@ -296,8 +298,9 @@ Value linux_section(const OciInputs& in) {
   if (!devices.empty()) out.set("devices", std::move(devices));
   if (!in.seccomp.is_null()) out.set("seccomp", in.seccomp);
   if (!security.privileged) {
-    out.set("maskedPaths", strings(security.masked_paths.value_or(default_masked_paths())));
-    out.set("readonlyPaths", strings(security.readonly_paths.value_or(default_readonly_paths())));
+    out.set("maskedPaths", string_array(security.masked_paths.value_or(default_masked_paths())));
+    out.set("readonlyPaths",
+            string_array(security.readonly_paths.value_or(default_readonly_paths())));
   }
   return out;
 }
@@ -365,7 +368,7 @@ Result<Value> make_oci_config(const OciInputs& in) {
 
 Value make_exec_process(const Value& config, const std::vector<std::string>& command, bool tty) {
   Value out = config["process"];
-  out.set("args", strings(command));
+  out.set("args", string_array(command));
   out.set("terminal", tty);
   if (!tty) return out;
   Value& env = out.member("env");

@@ -52,7 +52,7 @@ bool matches_types(Event event, const std::vector<std::string>& types) {
 std::string millicores(const Quantity& q) { return std::to_string(q.milli_value()) + "m"; }
 std::string mebibytes(const Quantity& q) { return std::to_string(q.value() >> 20) + "Mi"; }
 
-Quantity quantity_of(api::MapView<Value> map, const char* name) {
+Quantity usage_quantity(api::MapView<Value> map, const char* name) {
   const auto q = Quantity::parse(map[name].as_string());
   return q ? *q : Quantity();
 }
@@ -86,7 +86,7 @@ Task<Result<Value>> fetch_metrics(Session* s, std::string path) {
 
 // The items of a `List`, or the response itself if it is a single object.
 template <class List>
-std::span<const Value> items_of(const Value& response) {
+std::span<const Value> response_items(const Value& response) {
   const Value& items = List(response).items().json();
   return items.is_array() ? items.items() : std::span(&response, 1);
 }
@@ -99,8 +99,9 @@ Task<Result<int>> top_nodes(Session* s, std::string name) {
   std::vector<ResourceUsage> usages;
   for (const Value& item : items_of<metricsv1beta1::NodeMetricsList>(metrics)) {
     const metricsv1beta1::NodeMetrics node(item);
-    usages.push_back(
-        {{node.name()}, quantity_of(node.usage(), "cpu"), quantity_of(node.usage(), "memory")});
+    usages.push_back({{node.name()},
+                      usage_quantity(node.usage(), "cpu"),
+                      usage_quantity(node.usage(), "memory")});
   }
   sort_usages(usages, s->request.options.text("sort-by"));
   std::vector<Row> rows;
@@ -117,9 +118,9 @@ Task<Result<int>> top_nodes(Session* s, std::string name) {
       const double share = whole.zero() ? 0 : part.as_double() / whole.as_double() * 100;
       return std::to_string(static_cast<std::int64_t>(share)) + "%";
     };
-    rows.push_back({u.names[0], millicores(u.cpu), percent(u.cpu, quantity_of(allocatable, "cpu")),
-                    mebibytes(u.memory), percent(u.memory, quantity_of(allocatable, "memory")),
-                    ""});
+    rows.push_back({u.names[0], millicores(u.cpu),
+                    percent(u.cpu, usage_quantity(allocatable, "cpu")), mebibytes(u.memory),
+                    percent(u.memory, usage_quantity(allocatable, "memory")), ""});
   }
   std::fputs(format_table(rows).c_str(), stdout);
   co_return 0;
@@ -139,8 +140,8 @@ Task<Result<int>> top_pods(Session* s, std::string name) {
     for (const auto c : m.containers()) {
       ResourceUsage container = pod;
       container.names.push_back(c.name());
-      container.cpu = quantity_of(c.usage(), "cpu");
-      container.memory = quantity_of(c.usage(), "memory");
+      container.cpu = usage_quantity(c.usage(), "cpu");
+      container.memory = usage_quantity(c.usage(), "memory");
       if (containers) usages.push_back(container);
       pod.cpu += container.cpu;
       pod.memory += container.memory;

@@ -14,7 +14,6 @@ constexpr std::string_view kBlanks = " \t\r\n";
 constexpr int kMaxNesting = 200;
 
 bool is_blank(char c) { return kBlanks.find(c) != std::string_view::npos; }
-bool is_digit(char c) { return c >= '0' && c <= '9'; }
 bool is_name_part(char c) {
   return c == '_' || (c & 0x80) != 0 || std::isalnum(static_cast<unsigned char>(c)) != 0;
 }
