@@ -9,43 +9,33 @@ find_program(SKIFF_MOLD mold)
 if(SKIFF_MOLD)
   add_link_options(-fuse-ld=mold)
 endif()
-# Only GCC 12 is kept free of warnings. A new warning of another compiler must not stop a user's build.
-if(SKIFF_WERROR AND CMAKE_CXX_COMPILER_ID STREQUAL "GNU" AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 13)
+# Only the presets set this: a new warning of another compiler must not stop a user's build.
+if(SKIFF_WERROR)
   add_compile_options(-Werror)
 endif()
 
 # Exploit mitigations (docs/security.md). e2e.hardening checks them in the binary.
-add_compile_options(-fPIE -fstack-protector-strong -fstack-clash-protection)
-add_compile_definitions(_GLIBCXX_ASSERTIONS $<$<CONFIG:Release>:_FORTIFY_SOURCE=2>)
-add_link_options(-Wl,-z,relro,-z,now,-z,noexecstack -Wl,--build-id=sha1)
-
-# The binary must not depend on the checkout's path. Under ./dev, ccache makes paths relative to the build directory.
-# Without ccache, these options give the same names, so that `./dev reproduce` gets the same bytes. They would keep
-# checkouts from sharing a cache.
-if(CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT CMAKE_CXX_COMPILER_LAUNCHER AND NOT CMAKE_CROSSCOMPILING)
-  add_compile_options(-ffile-prefix-map=${CMAKE_SOURCE_DIR}/=../ -ffile-prefix-map=${CMAKE_BINARY_DIR}/=)
+add_compile_options(-fPIE -fstack-protector-strong -fstack-clash-protection -ftrivial-auto-var-init=zero)
+if(CMAKE_SYSTEM_PROCESSOR MATCHES "aarch64|arm64")
+  add_compile_options(-mbranch-protection=standard)
+elseif(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
+  add_compile_options(-fcf-protection=full)
 endif()
+add_compile_definitions(_GLIBCXX_ASSERTIONS)
+if(NOT CMAKE_BUILD_TYPE STREQUAL "Debug")
+  add_compile_options(-U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3)  # some distributions predefine another level
+endif()
+add_link_options(-Wl,-z,relro,-z,now,-z,noexecstack -Wl,--build-id=sha1)
 
 add_compile_options(-Wall -Wextra -Wno-missing-field-initializers)
 if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
-  add_compile_options("$<$<COMPILE_LANGUAGE:CXX>:-Wno-maybe-uninitialized;-Wno-mismatched-new-delete>" -fpch-preprocess)
-  if(CMAKE_CXX_COMPILER_VERSION VERSION_GREATER_EQUAL 13)
-    # A typed view is a temporary, but the references that it returns point into the object that it views.
-    add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-Wno-dangling-reference>)
-  endif()
-  if(SKIFF_UNITY)
-    # GCC treats an included source file as a header, which causes false linkage warnings. Its garbage
-    # collection only costs time below 700 MB.
-    add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-Wno-subobject-linkage> --param=ggc-min-heapsize=700000)
-  endif()
-  if(CMAKE_BUILD_TYPE STREQUAL "Release")
-    # GCC 12 sees overflows in inlined std::string code where there are none (GCC bugs 105329, 105651).
-    add_compile_options($<$<COMPILE_LANGUAGE:CXX>:-Wno-restrict> -Wno-array-bounds -Wno-stringop-overflow
-                        -Wno-stringop-overread)
-  endif()
+  # False reports about Asio's coroutine frames, about references from a temporary view into the object that it views, and
+  # about the source files that a unity build includes.
+  set(options -Wno-maybe-uninitialized -Wno-mismatched-new-delete -Wno-dangling-reference -Wno-subobject-linkage)
 else()
-  add_compile_options("SHELL:-Xclang -fno-pch-timestamp")  # for ccache
+  set(options -Werror=dangling -Werror=return-stack-address)
 endif()
+add_compile_options("$<$<COMPILE_LANGUAGE:CXX>:${options}>")
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "aarch64|arm64")
   # Match amd64, where most tests run: signed `char` and no fused multiply-add.
   add_compile_options(-fsigned-char -ffp-contract=off)

@@ -1,31 +1,16 @@
 # skiff_module(NAME [FEATURE] [COLD] MODULES <modules it depends on> LIBS <third-party libraries>)
 #
 # A module is the static library of src/NAME/**.cpp, or of src/features/NAME/**.cpp for a FEATURE. Its property
-# SKIFF_FOLDER holds that path below src. Its dependencies are linked PUBLIC. A COLD module spends its time in
-# system calls or libraries, and is optimized for size. src/NAME/module.cmake may add generated sources, and may list in
-# `separate` the files that must not share a translation unit. See docs/decisions/0023-layout-and-build-time.md.
+# SKIFF_FOLDER holds that path below src. Its dependencies are linked PUBLIC. A COLD module is not on the path of a
+# request, and is optimized less. src/NAME/module.cmake may add generated sources, and may list in `separate` the files and
+# folders that need a translation unit of their own. See docs/decisions/0023-layout-and-build-time.md.
 define_property(GLOBAL PROPERTY SKIFF_MODULES BRIEF_DOCS "all modules")
 
-set(SKIFF_COLD_OPTIONS $<$<CONFIG:Release>:-Os>)
-if(SKIFF_SANITIZER STREQUAL "address")
-  # Checks as calls instead of inline code save a quarter of the compile time.
-  set(SKIFF_COLD_OPTIONS -Og --param=asan-instrumentation-with-call-threshold=0)
-elseif(SKIFF_SANITIZER)
-  set(SKIFF_COLD_OPTIONS -Og)
+# Inlining only the smallest functions saves compile time and code. Unlike -Os, -O1 can use the precompiled headers of -O2.
+if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND (CMAKE_BUILD_TYPE STREQUAL "Release" OR SKIFF_SANITIZER))
+  set(SKIFF_COLD_OPTIONS -O1 -mllvm=-inline-threshold=15 -mllvm=-inlinehint-threshold=15)
 endif()
-add_library(skiff_cold_pch OBJECT cmake/pch.cpp)
-target_include_directories(skiff_cold_pch PRIVATE include)
-target_link_libraries(skiff_cold_pch PRIVATE skiff::asio)
-target_compile_options(skiff_cold_pch PRIVATE ${SKIFF_COLD_OPTIONS})
-target_precompile_headers(skiff_cold_pch PRIVATE src/base/pch.hpp)
-
-# Without optimization, Clang spends much of its time on the generated views, so they are precompiled too.
-set(SKIFF_MODULES_WITHOUT_CLIENT base linux http grpc pki api wellknown store s3 raft etcd runtime)
-if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND CMAKE_BUILD_TYPE STREQUAL "Debug")
-  add_library(skiff_client_pch OBJECT cmake/pch.cpp)
-  target_link_libraries(skiff_client_pch PRIVATE skiff_api)
-  target_precompile_headers(skiff_client_pch PRIVATE src/base/pch.hpp src/client/pch.hpp)
-endif()
+skiff_add_pchs(skiff_pch)
 
 # Adds the translation unit NAME, which includes the given sources by their paths below an include directory of TARGET.
 # CMake's own unity files hold absolute paths, which would keep checkouts from sharing a ccache.
@@ -37,11 +22,15 @@ function(skiff_add_unit target name)
   target_sources(${target} PRIVATE ${path})
 endfunction()
 
-# Adds one translation unit for each folder.
+# Adds one translation unit for the module, or one for each folder.
 function(skiff_add_unity_sources name)
   set(units)
   foreach(source IN LISTS ARGN)
-    get_filename_component(unit ${name}/${source} DIRECTORY)
+    cmake_path(GET source PARENT_PATH folder)
+    set(unit ${name})
+    if(folder AND (SKIFF_UNITY STREQUAL "folder" OR folder IN_LIST separate))
+      set(unit ${name}/${folder})
+    endif()
     list(APPEND units ${unit})
     list(APPEND sources_${unit} ${source})
   endforeach()
@@ -116,6 +105,7 @@ function(skiff_module name)
     list(REMOVE_ITEM sources ${separate})
     skiff_add_unity_sources(${name} ${sources})
     set(sources ${separate})
+    list(FILTER sources INCLUDE REGEX "\\.cpp$")
   endif()
   list(TRANSFORM sources PREPEND ${root}/)
   target_sources(skiff_${name} PRIVATE ${sources})
@@ -128,20 +118,13 @@ function(skiff_module name)
     target_sources(skiff_${name} PRIVATE $<TARGET_OBJECTS:skiff_${name}_c>)
   endif()
 
-  if(name STREQUAL "base")
-    target_precompile_headers(skiff_base PRIVATE ${root}/pch.hpp)
-    if(CMAKE_DISABLE_PRECOMPILE_HEADERS)  # for clang's tools, which cannot read GCC's
-      target_compile_options(skiff_base PUBLIC "$<$<COMPILE_LANGUAGE:CXX>:-include${root}/pch.hpp>")
-    endif()
-  elseif(TARGET skiff_client_pch AND NOT name IN_LIST SKIFF_MODULES_WITHOUT_CLIENT)
-    target_precompile_headers(skiff_${name} REUSE_FROM skiff_client_pch)
-  elseif(ARG_COLD)
-    target_compile_options(skiff_${name} PRIVATE ${SKIFF_COLD_OPTIONS})
-    target_precompile_headers(skiff_${name} REUSE_FROM skiff_cold_pch)
-  else()
-    target_precompile_headers(skiff_${name} REUSE_FROM skiff_base)
+  skiff_use_pch(skiff_${name})
+  if(name STREQUAL "base" AND CMAKE_DISABLE_PRECOMPILE_HEADERS)  # for clang-tidy and clangd
+    target_compile_options(skiff_base PUBLIC "$<$<COMPILE_LANGUAGE:CXX>:-include${root}/pch.hpp>")
   endif()
-  if(NOT ARG_COLD)
+  if(ARG_COLD)
+    target_compile_options(skiff_${name} PRIVATE ${SKIFF_COLD_OPTIONS})
+  else()
     set_property(GLOBAL APPEND PROPERTY SKIFF_HOT_LIBRARIES skiff_${name})
   endif()
   set_property(GLOBAL APPEND PROPERTY SKIFF_MODULES ${name})

@@ -9,8 +9,6 @@ if(CMAKE_BUILD_TYPE STREQUAL "Release")
 elseif(SKIFF_SANITIZER)
   string(APPEND CMAKE_CXX_FLAGS_DEBUG " -O0")
 endif()
-# Where ./dev unpacks the Debian packages that it does not install.
-set(debian_root ${CMAKE_SOURCE_DIR}/build/tools/debian)
 
 # skiff_assign_test_slots([WAITING_TEST...]): ./dev test gives ctest three slots for each CPU. Each test of the current
 # directory takes two of them, or one if it mostly waits. Instrumented builds run one test for each CPU instead.
@@ -29,7 +27,6 @@ endfunction()
 # skiff_test_sources(TARGET SOURCE...): compiles the sources as one translation unit, because most of the time for a test
 # file goes to headers and templates that the other files use too.
 function(skiff_test_sources target)
-  target_include_directories(${target} PRIVATE ${CMAKE_SOURCE_DIR}/tests)
   if(NOT SKIFF_UNITY)
     target_sources(${target} PRIVATE ${ARGN})
     return()
@@ -43,32 +40,27 @@ function(skiff_test_sources target)
   skiff_add_unit(${target} ${target} ${paths})
 endfunction()
 
-add_library(skiff_test_pch OBJECT ${CMAKE_SOURCE_DIR}/cmake/pch.cpp)
-target_link_libraries(skiff_test_pch PRIVATE skiff_base)
-target_precompile_headers(skiff_test_pch PRIVATE ${CMAKE_SOURCE_DIR}/src/base/pch.hpp <catch2/catch_test_macros.hpp>)
+skiff_add_pchs(skiff_test_pch catch2/catch_test_macros.hpp)
 
-# The test support library depends on no module above client.
-file(GLOB support CONFIGURE_DEPENDS support/*.cpp)
+add_library(skiff_source_path STATIC support/source_path.cpp)
+target_include_directories(skiff_source_path PUBLIC ${CMAKE_SOURCE_DIR}/tests)
+target_compile_definitions(skiff_source_path PRIVATE SKIFF_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
+link_libraries(skiff_source_path)
+
 # The history and watch checkers depend on no module. unit/store and sim share them.
-set(checkers ${CMAKE_CURRENT_SOURCE_DIR}/support/linearizability.cpp ${CMAKE_CURRENT_SOURCE_DIR}/support/watch_checker.cpp)
-list(REMOVE_ITEM support ${checkers})
-add_library(skiff_support_store STATIC ${checkers})
-target_include_directories(skiff_support_store PUBLIC ${CMAKE_SOURCE_DIR}/tests)
+add_library(skiff_support_store STATIC support/linearizability.cpp support/watch_checker.cpp)
 target_link_libraries(skiff_support_store PUBLIC skiff_base)
 target_compile_options(skiff_support_store PRIVATE -O2)  # the search dominates the time of unit.store
-add_library(skiff_test_support STATIC ${support})
-target_include_directories(skiff_test_support PUBLIC ${CMAKE_SOURCE_DIR}/tests)
+# The test support library depends on no module above client.
+add_library(skiff_test_support STATIC support/fake_client.cpp)
 target_link_libraries(skiff_test_support PUBLIC skiff_client)
-target_precompile_headers(skiff_test_support REUSE_FROM skiff_test_pch)
+skiff_use_pch(skiff_test_support)
+
+add_test(NAME link.modules COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/tidy/link.py ${CMAKE_BINARY_DIR})
+set_tests_properties(link.modules PROPERTIES LABELS link)
 
 add_custom_target(unit_tests)
 foreach(module IN LISTS modules)
-  # A module links whole into an empty program with only the libraries below it.
-  add_executable(link_${module} unit/link.cpp)
-  target_link_libraries(link_${module} PRIVATE "$<LINK_LIBRARY:WHOLE_ARCHIVE,skiff_${module}>")
-  add_test(NAME link.${module} COMMAND link_${module})
-  set_tests_properties(link.${module} PROPERTIES LABELS link)
-
   get_target_property(folder skiff_${module} SKIFF_FOLDER)
   file(GLOB_RECURSE sources CONFIGURE_DEPENDS unit/${folder}/*.cpp)
   if(NOT sources)
@@ -91,8 +83,7 @@ foreach(module IN LISTS modules)
   if(module STREQUAL "store")
     target_link_libraries(test_${module} PRIVATE skiff_support_store)
   endif()
-  target_compile_definitions(test_${module} PRIVATE SKIFF_TESTDATA="${CMAKE_SOURCE_DIR}/tests/unit/${folder}/testdata")
-  target_precompile_headers(test_${module} REUSE_FROM skiff_test_pch)
+  skiff_use_pch(test_${module})
   add_dependencies(unit_tests test_${module})
   add_test(NAME unit.${module} COMMAND test_${module})
   set_tests_properties(unit.${module} PROPERTIES LABELS unit)

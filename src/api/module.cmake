@@ -28,7 +28,10 @@ if(CMAKE_CROSSCOMPILING)
     DEPENDS ${schema_compiler_sources} ${CMAKE_SOURCE_DIR}/src/api/tool/schema_compiler.hpp
     COMMENT "Building the schema compiler for this machine")
 else()
-  add_executable(skiff_schema_compiler ${schema_compiler_sources})
+  add_executable(skiff_schema_compiler)
+  skiff_add_unit(skiff_schema_compiler schema_compiler ${schema_compiler_sources})
+  target_include_directories(skiff_schema_compiler PRIVATE ${CMAKE_SOURCE_DIR})
+  target_compile_options(skiff_schema_compiler PRIVATE -O0)  # most of the build waits for it
   set(schema_compiler skiff_schema_compiler)
 endif()
 add_custom_command(OUTPUT ${schema_tables} ${views}
@@ -52,8 +55,6 @@ add_custom_command(OUTPUT ${time_zones}
   COMMENT "Compiling the time zones")
 target_sources(skiff_api PRIVATE ${time_zones})
 
-# RapidJSON parses about 10% faster with more inlining. The precompiled header is built for another optimization
-# level and cannot be used here.
-set_source_files_properties(src/api/codec/json_read.cpp PROPERTIES
-  COMPILE_OPTIONS $<$<CONFIG:Release>:-O3> SKIP_PRECOMPILE_HEADERS ON)
+# RapidJSON gains from more inlining.
+set_source_files_properties(src/api/codec/json_read.cpp PROPERTIES COMPILE_OPTIONS $<$<CONFIG:Release>:-O3>)
 list(APPEND separate codec/json_read.cpp)

@@ -18,6 +18,7 @@
 #include "skiff/linux/cgroup.hpp"
 #include "skiff/runtime/runtime.hpp"
 #include "skiff/runtime/shim.hpp"
+#include "support/source_path.hpp"
 
 extern char** environ;  // NOLINT
 
@@ -27,7 +28,7 @@ using namespace skiff::runtime;
 
 namespace {
 
-constexpr const char* kBusybox = SKIFF_DEBIAN_ROOT "/usr/bin/busybox";
+const std::string kBusybox = test::source_path("build/tools/debian/usr/bin/busybox");
 
 struct Samples {
   std::vector<double> ms;
@@ -178,7 +179,7 @@ Task<int> run_benchmark(Bench* b) {
 
 int main(int argc, char** argv) {
   if (argc > 1 && std::strcmp(argv[1], "shim") == 0) return shim_main(argc - 1, argv + 1);
-  if (::geteuid() != 0 || ::access(kBusybox, X_OK) != 0) {
+  if (::geteuid() != 0 || ::access(kBusybox.c_str(), X_OK) != 0) {
     std::printf("left out: needs root and Debian's busybox-static\n");
     return 0;
   }

@@ -4,6 +4,7 @@
 
 #include "counter.hpp"
 #include "skiff/scheduler/scheduler.hpp"
+#include "support/source_path.hpp"
 #include "unit/apiserver/cluster.hpp"
 
 namespace skiff::budgets {
@@ -18,7 +19,7 @@ constexpr std::size_t kWatchers = 100;
 constexpr int kNodes = 100;
 
 Value object(const std::string& kind, const std::string& prefix, int number) {
-  std::ifstream file(SKIFF_OBJECTS "/" + kind + ".json");
+  std::ifstream file(test::source_path("tests/bench/objects/" + kind + ".json"));
   std::string text(std::istreambuf_iterator<char>(file), {});
   constexpr std::string_view kPlaceholder = "{number}";
   for (std::size_t at = 0; (at = text.find(kPlaceholder, at)) != std::string::npos;) {

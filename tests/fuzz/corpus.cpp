@@ -8,11 +8,12 @@
 #include "fuzz.hpp"
 #include "memory_limit.hpp"
 #include "skiff/base/result.hpp"
+#include "support/source_path.hpp"
 
 namespace {
 
 std::string path_of(std::string_view directory, std::string_view target) {
-  return fmt::format("{}/{}/{}.txt", SKIFF_FUZZ_DIRECTORY, directory, target);
+  return fmt::format("{}/{}/{}.txt", skiff::test::source_path("tests/fuzz"), directory, target);
 }
 
 std::string decode_input(std::string_view line) {

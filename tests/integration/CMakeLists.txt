@@ -4,7 +4,7 @@ add_executable(integration_runtime runtime_fixture.cpp)
 skiff_test_sources(integration_runtime runtime_main.cpp runtime_lifecycle.cpp runtime_isolation.cpp
   runtime_streams.cpp runtime_recovery.cpp runtime_limits.cpp)
 target_link_libraries(integration_runtime PRIVATE skiff_runtime Catch2::Catch2)
-target_precompile_headers(integration_runtime REUSE_FROM skiff_test_pch)
+skiff_use_pch(integration_runtime)
 add_test(NAME integration.runtime COMMAND integration_runtime)
 set_tests_properties(integration.runtime PROPERTIES LABELS integration)
 
@@ -13,26 +13,22 @@ add_executable(integration_network network_test.cpp routes_test.cpp dns_test.cpp
                network_fixture.cpp)
 target_link_libraries(integration_network PRIVATE skiff_network skiff_proxy skiff_dns skiff_test_support
                       Catch2::Catch2WithMain)
-target_include_directories(integration_network PRIVATE ${CMAKE_SOURCE_DIR}/tests ${CMAKE_SOURCE_DIR}/src/dns)
-target_precompile_headers(integration_network REUSE_FROM skiff_test_pch)
+target_include_directories(integration_network PRIVATE ${CMAKE_SOURCE_DIR}/src/dns)
+skiff_use_pch(integration_network)
 add_test(NAME integration.network COMMAND integration_network)
 set_tests_properties(integration.network PROPERTIES LABELS integration)
 
 add_executable(integration_images images_test.cpp network_fixture.cpp)
 target_link_libraries(integration_images PRIVATE skiff_runtime Catch2::Catch2WithMain)
-target_include_directories(integration_images PRIVATE ${CMAKE_SOURCE_DIR}/tests ${CMAKE_SOURCE_DIR}/src/runtime)
-target_precompile_headers(integration_images REUSE_FROM skiff_test_pch)
+target_include_directories(integration_images PRIVATE ${CMAKE_SOURCE_DIR}/src/runtime)
+skiff_use_pch(integration_images)
 add_test(NAME integration.images COMMAND integration_images)
 set_tests_properties(integration.images PROPERTIES LABELS integration)
 
 add_executable(integration_etcd etcd_test.cpp etcd_fixture.cpp)
 target_link_libraries(integration_etcd PRIVATE skiff_etcd Catch2::Catch2WithMain)
-target_include_directories(integration_etcd PRIVATE ${CMAKE_SOURCE_DIR}/tests)
-target_precompile_headers(integration_etcd REUSE_FROM skiff_test_pch)
+skiff_use_pch(integration_etcd)
 add_test(NAME integration.etcd COMMAND integration_etcd)
 set_tests_properties(integration.etcd PROPERTIES LABELS integration)
-
-set_source_files_properties(runtime_fixture.cpp images_test.cpp etcd_fixture.cpp
-  PROPERTIES COMPILE_DEFINITIONS SKIFF_DEBIAN_ROOT="${debian_root}")
 
 skiff_assign_test_slots()

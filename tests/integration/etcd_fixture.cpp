@@ -11,10 +11,12 @@
 
 #include <filesystem>
 
+#include "support/source_path.hpp"
+
 namespace skiff::etcd::test {
 namespace {
 
-constexpr const char* kEtcd = SKIFF_DEBIAN_ROOT "/usr/bin/etcd";
+const std::string kEtcd = test::source_path("build/tools/debian/usr/bin/etcd");
 
 std::uint16_t free_port() {
   const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -30,7 +32,7 @@ std::uint16_t free_port() {
 
 }  // namespace
 
-bool EtcdProcess::installed() { return ::access(kEtcd, X_OK) == 0; }
+bool EtcdProcess::installed() { return ::access(kEtcd.c_str(), X_OK) == 0; }
 
 EtcdProcess::EtcdProcess() {
   std::string name = (std::filesystem::temp_directory_path() / "skiff-etcd-XXXXXX").string();
@@ -69,7 +71,7 @@ void EtcdProcess::start() {
   ::posix_spawn_file_actions_addopen(&actions, 1, log.c_str(), O_WRONLY | O_CREAT | O_APPEND, 0600);
   ::posix_spawn_file_actions_adddup2(&actions, 1, 2);
   pid_t pid = -1;
-  REQUIRE(::posix_spawn(&pid, kEtcd, &actions, nullptr, argv.data(), environ) == 0);
+  REQUIRE(::posix_spawn(&pid, kEtcd.c_str(), &actions, nullptr, argv.data(), environ) == 0);
   ::posix_spawn_file_actions_destroy(&actions);
   pid_ = pid;
 }

@@ -17,6 +17,7 @@
 
 // A private header of the module, included because the registry needs digests.
 #include "image/digest.hpp"
+#include "support/source_path.hpp"
 
 using namespace skiff;
 using namespace skiff::runtime;
@@ -24,7 +25,7 @@ namespace fs = std::filesystem;
 
 namespace {
 
-constexpr const char* kRegistry = SKIFF_DEBIAN_ROOT "/usr/bin/docker-registry";
+const std::string kRegistry = test::source_path("build/tools/debian/usr/bin/docker-registry");
 constexpr std::uint16_t kPort = 5000;
 
 // docker-registry in this thread's network namespace, its storage in a scratch directory.
@@ -41,7 +42,7 @@ class Registry {
       const int null = ::open("/dev/null", O_WRONLY);
       ::dup2(null, 1);
       ::dup2(null, 2);
-      ::execl(kRegistry, kRegistry, "serve", config.c_str(), nullptr);
+      ::execl(kRegistry.c_str(), kRegistry.c_str(), "serve", config.c_str(), nullptr);
       ::_exit(127);
     }
     for (int i = 0; i < 200 && send(http::Method::get, "/v2/", "", "").status != 200; ++i) {
@@ -115,7 +116,7 @@ class Registry {
 
 TEST_CASE("an image is pulled from a registry and mounted with overlayfs") {
   if (const auto reason = lab::skip_reason(); !reason.empty()) SKIP(reason);
-  if (::access(kRegistry, X_OK) != 0) SKIP("needs Debian's docker-registry");
+  if (::access(kRegistry.c_str(), X_OK) != 0) SKIP("needs Debian's docker-registry");
   const auto home = lab::Namespace::enter_fresh();
   REQUIRE(::unshare(CLONE_NEWNS) == 0);
   REQUIRE(::mount("none", "/", nullptr, MS_REC | MS_PRIVATE, nullptr) == 0);

@@ -12,12 +12,13 @@
 #include <sstream>
 
 #include "skiff/linux/cgroup.hpp"
+#include "support/source_path.hpp"
 
 namespace skiff::test {
 
 namespace fs = std::filesystem;
 
-constexpr const char* kBusybox = SKIFF_DEBIAN_ROOT "/usr/bin/busybox";
+const std::string kBusybox = test::source_path("build/tools/debian/usr/bin/busybox");
 
 std::string missing_privilege() {
   if (::geteuid() != 0) return "running containers takes root";

@@ -2,11 +2,14 @@
 # Both programs are optimized, because the linker keeps the first copy of each inline function, and an unoptimized copy
 # from here would slow down the code under test.
 add_compile_options(${SKIFF_COLD_OPTIONS})
+if(SKIFF_COLD_OPTIONS)
+  set(SKIFF_PCH skiff_pch)
+endif()
 file(GLOB sim_sources CONFIGURE_DEPENDS *.cpp)
 add_executable(sim)
 skiff_test_sources(sim ${sim_sources})
 target_link_libraries(sim PRIVATE skiff_raft skiff_apiserver)
-target_precompile_headers(sim REUSE_FROM skiff_cold_pch)
+skiff_use_pch(sim)
 
 # Three of four seeds simulate a cluster. The run is limited by seed count, not by time.
 add_test(NAME sim.seeds COMMAND sim --seed 1000 --seeds 250)
@@ -52,7 +55,7 @@ file(GLOB control_sources CONFIGURE_DEPENDS control/*.cpp)
 add_executable(control)
 skiff_test_sources(control ${control_sources})
 target_link_libraries(control PRIVATE skiff_server skiff_simulated)
-target_precompile_headers(control REUSE_FROM skiff_cold_pch)
+skiff_use_pch(control)
 foreach(symbol mkdir rename symlink chmod remove mount _ZN5skiff12BlockingPoolC1Em
     socket bind connect getsockname getpeername RAND_bytes_ex RAND_priv_bytes_ex d2i_X509)
   target_link_options(control PRIVATE LINKER:--wrap=${symbol})

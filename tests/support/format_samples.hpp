@@ -7,6 +7,8 @@
 #include <fstream>
 #include <string>
 
+#include "support/source_path.hpp"
+
 namespace skiff::test {
 
 // Checks that `encoded` is the recorded message `name` of cluster version 1, and returns it for
@@ -14,9 +16,7 @@ namespace skiff::test {
 inline std::string check_sample(const std::string& name, std::string_view encoded) {
   std::string line = name + " ";
   for (const char c : encoded) line += fmt::format("{:02x}", static_cast<unsigned char>(c));
-  const std::string unit_data = SKIFF_TESTDATA;
-  std::ifstream file(unit_data.substr(0, unit_data.rfind("/unit/")) +
-                     "/upgrade/formats/1/messages.txt");
+  std::ifstream file(source_path("tests/upgrade/formats/1/messages.txt"));
   std::string recorded;
   while (std::getline(file, recorded) && !recorded.starts_with(name + " ")) recorded.clear();
   // Catch2 would wrap the line.

@@ -5,6 +5,7 @@
 
 #include "script.hpp"
 #include "skiff/base/log.hpp"
+#include "support/source_path.hpp"
 
 namespace script_test {
 
@@ -40,7 +41,8 @@ TEST_CASE("scripted controller scenarios") {
   skiff::log::set_level(std::getenv("SKIFF_LOG") != nullptr ? skiff::log::Level::debug
                                                             : skiff::log::Level::off);
   std::vector<std::filesystem::path> scripts;
-  for (const auto& file : std::filesystem::directory_iterator(SKIFF_TESTDATA)) {
+  for (const auto& file : std::filesystem::directory_iterator(
+           skiff::test::source_path("tests/unit/controllers/testdata"))) {
     if (file.path().extension() == ".txt") scripts.push_back(file.path());
   }
   std::ranges::sort(scripts);

@@ -8,6 +8,7 @@
 
 #include "skiff/base/text.hpp"
 #include "skiff/pki/keys.hpp"
+#include "support/source_path.hpp"
 
 namespace skiff::pki::age_test {
 namespace {
@@ -110,7 +111,7 @@ void rewrap_with_passphrase(Vector& vector) {
 }
 
 TEST_CASE("age's test vectors") {
-  std::ifstream in(SKIFF_TESTDATA "/age.txt");
+  std::ifstream in(test::source_path("tests/unit/pki/testdata/age.txt"));
   int count = 0;
   for (std::string line; std::getline(in, line);) {
     if (line.starts_with('#')) continue;

@@ -18,6 +18,7 @@
 #include <sstream>
 
 #include "cluster.hpp"
+#include "support/source_path.hpp"
 
 namespace script_test {
 
@@ -193,7 +194,8 @@ std::string replayed(const std::filesystem::path& path) {
 }  // namespace
 
 TEST_CASE("scripted Raft scenarios", "[raft][script]") {
-  for (const auto& file : std::filesystem::directory_iterator(SKIFF_TESTDATA)) {
+  for (const auto& file :
+       std::filesystem::directory_iterator(test::source_path("tests/unit/raft/testdata"))) {
     if (file.path().extension() != ".txt") continue;
     DYNAMIC_SECTION(file.path().filename().string()) {
       std::ifstream in(file.path());

@@ -10,6 +10,7 @@
 
 #include "fixture_shared.hpp"
 #include "skiff/base/log.hpp"
+#include "support/source_path.hpp"
 
 namespace skiff::store::testing::script_test {
 namespace {
@@ -411,7 +412,8 @@ void run_file(const std::filesystem::path& path) {
 
 TEST_CASE("scripted store scenarios") {
   std::vector<std::filesystem::path> files;
-  for (const auto& entry : std::filesystem::directory_iterator(SKIFF_TESTDATA)) {
+  for (const auto& entry :
+       std::filesystem::directory_iterator(test::source_path("tests/unit/store/testdata"))) {
     if (entry.path().extension() == ".txt") files.push_back(entry.path());
   }
   std::sort(files.begin(), files.end());

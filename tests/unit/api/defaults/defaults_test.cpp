@@ -6,6 +6,7 @@
 
 #include "skiff/api/codec.hpp"
 #include "skiff/api/object.hpp"
+#include "support/source_path.hpp"
 
 namespace defaults_test {
 
@@ -31,7 +32,8 @@ const Resource& resource_of(const Value& doc) {
 
 TEST_CASE("defaulted documents") {
   std::size_t pairs = 0;
-  for (const auto& file : std::filesystem::directory_iterator(SKIFF_TESTDATA "/defaults")) {
+  for (const auto& file : std::filesystem::directory_iterator(
+           skiff::test::source_path("tests/unit/api/testdata/defaults"))) {
     auto docs = parse_yaml_stream(read_file(file.path())).value();
     REQUIRE(docs.size() % 2 == 0);
     for (std::size_t i = 0; i < docs.size(); i += 2, ++pairs) {

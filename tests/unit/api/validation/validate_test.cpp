@@ -9,6 +9,7 @@
 #include "skiff/api/codec.hpp"
 #include "skiff/api/object.hpp"
 #include "skiff/api/patch.hpp"
+#include "support/source_path.hpp"
 
 namespace validate_test {
 
@@ -60,7 +61,8 @@ std::string expected_causes(const Value& row) {
 
 TEST_CASE("invalid objects produce the expected errors") {
   std::size_t rows = 0;
-  for (const auto& file : std::filesystem::directory_iterator(SKIFF_TESTDATA "/validate")) {
+  for (const auto& file : std::filesystem::directory_iterator(
+           skiff::test::source_path("tests/unit/api/testdata/validate"))) {
     auto parsed = parse_yaml_stream(read_file(file.path()));
     INFO(file.path().filename());
     INFO((parsed ? "" : parsed.error().message));

@@ -1,6 +1,7 @@
 // The backup feature's routes, in an API server. No request here gets as far as a snapshot.
 #include "routes.hpp"
 
+#include "support/source_path.hpp"
 #include "unit/apiserver/replicas.hpp"
 #include "unit/apiserver/script.hpp"
 
@@ -11,7 +12,9 @@ void add_backup(registry::Registry& registry, apiserver::Options& api) {
   api.routes = backup::backup_routes(&registry, nullptr);
 }
 
-TEST_CASE("the export of the state") { Script(SKIFF_TESTDATA "/state.txt", add_backup).run(); }
+TEST_CASE("the export of the state") {
+  Script(test::source_path("tests/unit/features/backup/testdata/state.txt"), add_backup).run();
+}
 
 TEST_CASE("without a quorum, a role that may have been revoked exports nothing") {
   Replicas r(1, add_backup);

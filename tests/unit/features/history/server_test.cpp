@@ -1,5 +1,6 @@
 // The history route and the admission of undo, in an API server.
 #include "history_route.hpp"
+#include "support/source_path.hpp"
 #include "undo_admission.hpp"
 #include "unit/apiserver/replicas.hpp"
 #include "unit/apiserver/script.hpp"
@@ -12,9 +13,13 @@ void add_history(registry::Registry& registry, apiserver::Options& api) {
   api.admission_plugins.push_back(history::make_undo_plugin(registry.store()));
 }
 
-TEST_CASE("the history route") { Script(SKIFF_TESTDATA "/history.txt", add_history).run(); }
+TEST_CASE("the history route") {
+  Script(test::source_path("tests/unit/features/history/testdata/history.txt"), add_history).run();
+}
 
-TEST_CASE("the writes of undo") { Script(SKIFF_TESTDATA "/undo.txt", add_history).run(); }
+TEST_CASE("the writes of undo") {
+  Script(test::source_path("tests/unit/features/history/testdata/undo.txt"), add_history).run();
+}
 
 TEST_CASE("history needs a quorum") {
   Replicas r(1, add_history);

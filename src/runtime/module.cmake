@@ -1,0 +1,2 @@
+# The shim program must not link the static initializers of the other folders.
+list(APPEND separate shim)
