@@ -50,13 +50,6 @@ skiff_module(server      COLD MODULES agent)
 skiff_module(commands    COLD MODULES server)
 skiff_add_features()
 
-if(SKIFF_SANITIZER STREQUAL "address")
-  skiff_fuzzer_coverage(BLOCKS linux pki api s3 registry apiserver scheduler ingress controllers runtime network kubelet kubectl
-                               history backup
-                               cli process membership server
-                        COMPARISONS http store raft etcd dns)
-endif()
-
 add_executable(skiff src/cmd/main.cpp)
 # The linker keeps the first instantiation of a template, so the -O2 modules are linked first.
 get_property(hot_libraries GLOBAL PROPERTY SKIFF_HOT_LIBRARIES)

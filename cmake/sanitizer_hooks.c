@@ -8,13 +8,11 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#define HOOK __attribute__((no_sanitize("address", "thread", "undefined")))
-
 static int report_fd = -1;
 static int is_helper = 0;
 
 // Shims and other helper processes start with an empty environment, and use the default file.
-HOOK __attribute__((constructor)) static void open_report_file(int argc, char** argv) {
+__attribute__((constructor)) static void open_report_file(int argc, char** argv) {
   const char* command = argc > 1 ? argv[1] : "";
   is_helper = strcmp(command, "shim") == 0 || strcmp(command, "unpack-layer") == 0 ||
               strcmp(command, "ingress-proxy") == 0;
@@ -27,26 +25,19 @@ HOOK __attribute__((constructor)) static void open_report_file(int argc, char** 
 }
 
 // Called for all output of a sanitizer. It must not call functions that they intercept.
-HOOK void __sanitizer_on_print(const char* text) {
+void __sanitizer_on_print(const char* text) {
   const volatile char* end = text;
   while (*end != '\0') ++end;
   syscall(SYS_write, report_fd, text, end - text);
 }
 
 // LeakSanitizer needs ptrace and /proc, which confined helper processes do not have.
-HOOK int __lsan_is_turned_off(void) { return is_helper; }
+int __lsan_is_turned_off(void) { return is_helper; }
 
-HOOK const char* __asan_default_options(void) {
+const char* __asan_default_options(void) {
   return "handle_abort=1:quarantine_size_mb=64:malloc_context_size=16";
 }
 
-HOOK const char* __ubsan_default_options(void) { return "halt_on_error=1:print_stacktrace=1"; }
+const char* __ubsan_default_options(void) { return "halt_on_error=1:print_stacktrace=1"; }
 
-HOOK const char* __tsan_default_options(void) { return "halt_on_error=1:atexit_sleep_ms=0"; }
-
-// The fuzzer overrides this; other programs do not record coverage.
-HOOK __attribute__((weak)) void __sanitizer_cov_trace_pc(void) {}
-
-// GCC calls these for floating-point comparisons, and no runtime library defines them.
-HOOK void __sanitizer_cov_trace_cmpf(float a, float b) { (void)a, (void)b; }
-HOOK void __sanitizer_cov_trace_cmpd(double a, double b) { (void)a, (void)b; }
+const char* __tsan_default_options(void) { return "halt_on_error=1:atexit_sleep_ms=0"; }

@@ -27,5 +27,5 @@ jobs:
       uses: actions/upload-artifact@v4
       with:
         name: fuzzing-${{ strategy.job-index }}
-        path: build-asan/fuzz
+        path: build-fuzz/fuzz
         if-no-files-found: ignore

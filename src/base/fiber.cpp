@@ -54,7 +54,7 @@ context::fiber Fiber::run_functions(context::fiber&& loop) {
     function_ = nullptr;
     switch_to_loop();
   }
-  annotations_.leaving_fiber(true);
+  annotations_.leaving_fiber();
   return std::move(loop_);
 }
 
@@ -68,7 +68,7 @@ bool Fiber::resume() {
 }
 
 void Fiber::switch_to_loop() {
-  annotations_.leaving_fiber(false);
+  annotations_.leaving_fiber();
   loop_ = std::move(loop_).resume();
   annotations_.entered_fiber();
 }

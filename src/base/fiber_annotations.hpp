@@ -13,11 +13,22 @@
 
 namespace skiff {
 
-// Call leaving_*() immediately before a switch, and entered_*() immediately after it. `finished`
-// means that the fiber's function returns.
+// Call leaving_*() immediately before a switch, and entered_*() immediately after it.
 class FiberAnnotations {
 #if defined(__SANITIZE_ADDRESS__)
  public:
+  FiberAnnotations() = default;
+  FiberAnnotations(const FiberAnnotations&) = delete;
+  FiberAnnotations& operator=(const FiberAnnotations&) = delete;
+  // Frees the fiber's fake stack, by announcing a switch to the fiber and a final one back. The
+  // fiber cannot do that itself, because its outermost functions still have their locals there.
+  ~FiberAnnotations() {
+    leaving_loop(nullptr, 0);
+    entered_fiber();
+    __sanitizer_start_switch_fiber(nullptr, loop_stack_, loop_stack_bytes_);
+    entered_loop();
+  }
+
   void leaving_loop(const void* stack, std::size_t bytes) {
     __sanitizer_start_switch_fiber(&loop_fake_stack_, stack, bytes);
   }
@@ -25,9 +36,8 @@ class FiberAnnotations {
     __sanitizer_finish_switch_fiber(fiber_fake_stack_, &loop_stack_, &loop_stack_bytes_);
     fiber_fake_stack_ = nullptr;
   }
-  void leaving_fiber(bool finished) {
-    __sanitizer_start_switch_fiber(finished ? nullptr : &fiber_fake_stack_, loop_stack_,
-                                   loop_stack_bytes_);
+  void leaving_fiber() {
+    __sanitizer_start_switch_fiber(&fiber_fake_stack_, loop_stack_, loop_stack_bytes_);
   }
   void entered_loop() { __sanitizer_finish_switch_fiber(loop_fake_stack_, nullptr, nullptr); }
 
@@ -43,16 +53,16 @@ class FiberAnnotations {
   FiberAnnotations& operator=(const FiberAnnotations&) = delete;
   ~FiberAnnotations() { __tsan_destroy_fiber(fiber_); }
 
-  // Not instrumented: these would be entered on one shadow stack and left on the other.
-  [[gnu::no_sanitize_thread]] void leaving_loop(const void*, std::size_t) {
+  // Inlined, because a function would be entered on one shadow stack and left on the other.
+  [[gnu::always_inline]] void leaving_loop(const void*, std::size_t) {
     loop_ = __tsan_get_current_fiber();
     __tsan_switch_to_fiber(fiber_, 0);
   }
-  [[gnu::no_sanitize_thread]] void entered_loop() { __tsan_switch_to_fiber(loop_, 0); }
+  [[gnu::always_inline]] void entered_loop() { __tsan_switch_to_fiber(loop_, 0); }
   // The loop makes both switches, because a finished fiber still returns from functions. That would
   // underflow the loop's shadow stack.
   void entered_fiber() {}
-  void leaving_fiber(bool) {}
+  void leaving_fiber() {}
 
  private:
   void* fiber_ = __tsan_create_fiber(0);
@@ -61,7 +71,7 @@ class FiberAnnotations {
  public:
   void leaving_loop(const void*, std::size_t) {}
   void entered_fiber() {}
-  void leaving_fiber(bool) {}
+  void leaving_fiber() {}
   void entered_loop() {}
 #endif
 };

@@ -1,11 +1,13 @@
 """report.py BUILD_DIR: prints the line coverage of each module, and writes BUILD_DIR/uncovered.txt."""
 import collections
-import json
 import pathlib
+import re
 import subprocess
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
+# skiff has the lines that no test links.
+PROGRAMS = ("tests/test_*", "tests/sim/sim", "tests/sim/control", "skiff")
 
 
 def module_of(path):
@@ -17,18 +19,16 @@ def module_of(path):
 
 
 def line_counts(build):
-    """Returns {file: {line: executions}}, summed over all translation units and template instantiations."""
-    counts = collections.defaultdict(collections.Counter)
-    for notes in build.rglob("*.gcno"):
-        if not notes.with_suffix(".o").exists():  # a precompiled header
-            continue
-        command = ["gcov", "--json-format", "--stdout", notes]
-        report = subprocess.run(command, cwd=build, check=True, capture_output=True).stdout
-        for file in json.loads(report)["files"]:
-            path = (build / file["file"]).resolve()
-            if module_of(path):
-                for line in file["lines"]:
-                    counts[path][line["line_number"]] += line["count"]
+    """Returns {file: {line: executions}}, summed over all test programs and template instantiations."""
+    profile = build / "tests.profdata"
+    subprocess.run(["llvm-profdata-19", "merge", "--sparse", "-o", profile, build / "profiles"], check=True)
+    programs = [f"--object={path}" for pattern in PROGRAMS for path in build.glob(pattern)]
+    command = ["llvm-cov-19", "export", "--format=lcov", "--skip-functions", f"--instr-profile={profile}", *programs]
+    counts = {}
+    for record in subprocess.check_output(command, text=True).split("end_of_record")[:-1]:
+        path = (build / re.search(r"^SF:(.*)", record, re.M)[1]).resolve()
+        if module_of(path):
+            counts[path] = {int(line): int(count) for line, count in re.findall(r"^DA:(\d+),(\d+)", record, re.M)}
     return counts
 
 

@@ -40,14 +40,6 @@ std::vector<std::string> read_inputs(std::string_view directory, std::string_vie
   return inputs;
 }
 
-void write_inputs(std::string_view directory, std::string_view target,
-                  const std::vector<std::string>& inputs) {
-  std::ofstream file(path_of(directory, target));
-  file << "# Written by ./dev fuzz.\n";
-  for (const std::string& input : inputs) file << encode_input(input) << '\n';
-  SKIFF_ASSERT(file.flush().good(), "the corpus is written");
-}
-
 std::string encode_input(std::string_view input) {
   std::string line;
   for (const unsigned char byte : input) {

@@ -8,8 +8,6 @@
 
 // The inputs in tests/fuzz/DIRECTORY/TARGET.txt; none if there is no such file.
 std::vector<std::string> read_inputs(std::string_view directory, std::string_view target);
-void write_inputs(std::string_view directory, std::string_view target,
-                  const std::vector<std::string>& inputs);
 std::string encode_input(std::string_view input);
 
 // Returns NAME for the program path ".../fuzz_NAME".

@@ -35,13 +35,7 @@ void count_freed(std::size_t size) { growth -= static_cast<std::int64_t>(size); 
 
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
 
-// GCC does not install <sanitizer/allocator_interface.h>.
-extern "C" {
-int __sanitizer_install_malloc_and_free_hooks(void (*allocated)(const volatile void*, std::size_t),
-                                              void (*freeing)(const volatile void*));
-int __sanitizer_get_ownership(const volatile void* block);
-std::size_t __sanitizer_get_allocated_size(const volatile void* block);
-}
+#include <sanitizer/allocator_interface.h>
 
 [[gnu::constructor]] static void install_hooks() {
   const int installed = __sanitizer_install_malloc_and_free_hooks(

@@ -1,13 +1,17 @@
 """Runs fuzz targets under libFuzzer, AddressSanitizer and UBSan, each until its coverage levels off."""
 import argparse
+import hashlib
 import os
 import pathlib
 import re
 import subprocess
 import sys
+import tempfile
+import urllib.parse
 
 HERE = pathlib.Path(__file__).resolve().parent
-BUILD = HERE.parents[1] / "build-asan"
+BUILD = HERE.parents[1] / "build-fuzz"
+FIRST_ROUND_SECONDS, MIN_INPUTS, MAX_KEPT_BYTES = 5, 50_000, 16 * 1024
 TARGETS = sorted(path.stem.removeprefix("fuzz_") for path in HERE.glob("fuzz_*.cpp") if path.stem != "fuzz_main")
 # The parsers that are reachable without credentials, and the stream protocols.
 EXPOSED = [
@@ -32,11 +36,52 @@ def write_dictionary(folders, path):
     return path
 
 
+def unpack_kept_inputs(name, corpus):
+    """corpus.hpp describes the format."""
+    for path in HERE.glob(f"*/{name}.txt"):
+        for line in path.read_text().splitlines():
+            if not line.startswith("#"):
+                data = urllib.parse.unquote_to_bytes(line)
+                (corpus / hashlib.sha1(data).hexdigest()).write_bytes(data)
+
+
+def keep(name, run, corpus):
+    """Keeps the inputs that add the most edges per byte."""
+    with tempfile.TemporaryDirectory() as seeds, tempfile.NamedTemporaryFile("r") as control:
+        # For each input, the control file lists the edges that neither the seeds nor shorter inputs reach.
+        run(seeds, corpus, "-merge=1", f"-merge_control_file={control.name}")
+        _, seed_count, *lines = pathlib.Path(control.name).read_text().splitlines()
+    plain = bytes(byte for byte in range(0x20, 0x7F) if byte not in b"%#")
+    ranked = []
+    for _, index, *edges in (line.split() for line in lines if line.startswith("COV ")):
+        if edges and int(index) >= int(seed_count):
+            line = urllib.parse.quote(pathlib.Path(lines[int(index)]).read_bytes(), plain) + "\n"
+            ranked.append((len(line) / len(edges), line))
+    kept = []
+    for _, line in sorted(ranked):
+        if sum(map(len, kept)) + len(line) <= MAX_KEPT_BYTES:
+            kept.append(line)
+    (HERE / "corpus" / f"{name}.txt").write_text("# Written by ./dev fuzz.\n" + "".join(sorted(kept)))
+
+
+def fuzz_until_level(run, corpus, options):
+    """Each round doubles the time. Coverage has leveled off if a round adds less than 0.5%."""
+    seconds, inputs, edges, level = 0, 0, 0, False
+    while seconds < options.seconds and not level:
+        left = options.seconds - seconds
+        duration = left if options.exposed else min(left, seconds or FIRST_ROUND_SECONDS)
+        output = run(corpus, f"-max_total_time={duration}")
+        tried, reached = map(int, re.search(r"^#(\d+)\s+DONE +cov: (\d+)", output, re.M).groups())
+        level = duration == seconds and inputs + tried >= MIN_INPUTS and reached < edges * 1.005
+        seconds, inputs, edges = seconds + duration, inputs + tried, reached
+    return f"{edges} edges, {inputs} inputs, {seconds} s, {'leveled off' if level else 'out of time'}"
+
+
 def fuzz(name, options):
     """Returns False if the target failed."""
-    program = BUILD / "tests" / "fuzz" / f"fuzz_{name}"
     corpus = BUILD / "fuzz" / name
     corpus.mkdir(parents=True, exist_ok=True)
+    unpack_kept_inputs(name, corpus)
     log = corpus.with_suffix(".log")
     flags = [
         f"-artifact_prefix={corpus}-",
@@ -45,25 +90,31 @@ def fuzz(name, options):
         "-timeout=120",
         "-detect_leaks=0",
         "-reload=0",
+        "-print_funcs=0",
         "-entropic_scale_per_exec_time=1",
     ]
     if name in KEYWORDS:
         flags.append(f"-dict={write_dictionary(KEYWORDS[name], corpus.with_suffix('.dict'))}")
-    mode = "full" if options.exposed else "run"
-    with open(log, "w") as errors:
-        done = subprocess.run(
-            [program, mode, corpus, str(options.seconds), *flags], stdout=subprocess.PIPE, stderr=errors, text=True
-        )
-    print(f"{name}: {done.stdout.strip() if done.returncode == 0 else f'FAILED; see {log}'}", flush=True)
-    if done.returncode == 0 and options.keep:
-        subprocess.run([program, "keep", corpus], check=True)
-    return done.returncode == 0
+
+    def run(*arguments):
+        with open(log, "w") as errors:
+            subprocess.run([BUILD / "tests" / "fuzz" / f"fuzz_{name}", *arguments, *flags], stderr=errors, check=True)
+        return log.read_text(errors="replace")
+
+    try:
+        print(f"{name}: {fuzz_until_level(run, corpus, options)}", flush=True)
+        if options.keep:
+            keep(name, run, corpus)
+    except subprocess.CalledProcessError:
+        print(f"{name}: FAILED; see {log}", flush=True)
+        return False
+    return True
 
 
 def main():
     parser = argparse.ArgumentParser(prog="./dev fuzz", description=__doc__)
     parser.add_argument("names", nargs="*", metavar="NAME", help=f"default: all of {', '.join(TARGETS)}")
-    parser.add_argument("--seconds", type=int, default=600, help="maximum CPU time for each target (default: 600)")
+    parser.add_argument("--seconds", type=int, default=600, help="maximum time for each target (default: 600)")
     parser.add_argument(
         "--exposed",
         action="store_true",
