@@ -6,7 +6,11 @@ if(SKIFF_STATIC)
   add_link_options(-static-pie)
 endif()
 find_program(SKIFF_MOLD mold)
-if(SKIFF_MOLD)
+if(CMAKE_SYSTEM_PROCESSOR MATCHES "aarch64|arm64")
+  # Errata of the Cortex-A53 (Raspberry Pi 3). GNU ld and LLD implement the option; mold accepts and ignores it.
+  add_compile_options(-mfix-cortex-a53-835769)
+  add_link_options(-Wl,--fix-cortex-a53-843419)
+elseif(SKIFF_MOLD)
   add_link_options(-fuse-ld=mold)
 endif()
 # Only GCC 12 is kept free of warnings. A new warning of another compiler must not stop a user's build.

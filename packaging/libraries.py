@@ -37,10 +37,11 @@ def installed(compiler, root, shared):
     """Returns the list. It has no libraries on a host without dpkg, or if they are only chosen at run time."""
     lines = []
     if shutil.which("dpkg-query") and not shared:
-        names = ["tzdata", *compiler_packages(compiler)]
+        names = ["tzdata"]
         if root:
             lines = (root / "packages").read_text().splitlines()
         else:
+            names += compiler_packages(compiler)
             native = output("dpkg", "--print-architecture").strip()
             names += [name + suffix for name, _ in sysroot.libraries() for suffix in (":" + native, ":all")]
         lines += output("dpkg-query", "--show", "--showformat", sysroot.PACKAGE_FORMAT, *names).splitlines()

@@ -11,6 +11,7 @@ import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 LIBRARIES = ("lib", "rapidjson", "zlib", "nettle")  # name prefixes of linked packages
+KERNEL_HEADERS = "linux-libc-dev"  # not listed, because scanners would report the kernel's advisories
 PACKAGE_FORMAT = "${Package} ${Version} ${Architecture} ${source:Package} ${source:Version}\n"
 
 
@@ -23,10 +24,10 @@ def release():
     )
 
 
-def libraries():
+def libraries(kind="build"):
     """Returns (package, is from backports) for each library that third_party/packages.txt lists for this host."""
     words = [line.split() for line in (ROOT / "third_party" / "packages.txt").read_text().splitlines()]
-    names = [w[1] for w in words if w[:1] == ["build"] and w[1].startswith(LIBRARIES) and w[2:] in ([], [release()])]
+    names = [w[1] for w in words if w[:1] == [kind] and w[1].startswith(LIBRARIES) and w[2:] in ([], [release()])]
     return [(name.partition("/")[0], name.endswith("/backports")) for name in names]
 
 
@@ -58,7 +59,7 @@ def wanted():
     """Returns the arguments for `apt-get download`. Only Debian 12 needs backports."""
     return [
         name + ("/bookworm-backports" if backports and release() == "bookworm" else "")
-        for name, backports in libraries()
+        for name, backports in libraries() + libraries("sysroot")
     ]
 
 
@@ -71,7 +72,7 @@ def fill(architecture, target):
     (state / "packages").mkdir()
     subprocess.run(["apt-get", *options, "update"], check=True, stdout=subprocess.DEVNULL)
     subprocess.run(
-        ["apt-get", *options, "download", *wanted()], check=True, stdout=subprocess.DEVNULL, cwd=state / "packages"
+        ["apt-get", *options, "download", KERNEL_HEADERS, *wanted()], check=True, stdout=subprocess.DEVNULL, cwd=state / "packages"
     )
     fresh.mkdir()
     # Merge /lib into /usr/lib. Files get the current time, so that dependent objects are rebuilt.
@@ -92,7 +93,7 @@ def fill(architecture, target):
                 ["dpkg-deb", "-W", "--showformat", PACKAGE_FORMAT, package], check=True, capture_output=True, text=True
             ).stdout
         )
-    (fresh / "packages").write_text("".join(taken))
+    (fresh / "packages").write_text("".join(line for line in taken if not line.startswith(KERNEL_HEADERS)))
     shutil.rmtree(state)
     shutil.rmtree(target, ignore_errors=True)
     fresh.rename(target)

@@ -20,7 +20,7 @@ endforeach()
 file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/generated/api ${views_dir}/views ${views_dir}/editors)
 if(CMAKE_CROSSCOMPILING)
   # When cross-compiling, the schema compiler must be built for the host.
-  find_program(SKIFF_HOST_CXX NAMES c++ g++ REQUIRED)
+  find_program(SKIFF_HOST_CXX NAMES clang++-19 c++ REQUIRED)
   set(schema_compiler ${CMAKE_BINARY_DIR}/schema_compiler)
   list(TRANSFORM schema_compiler_sources PREPEND ${CMAKE_SOURCE_DIR}/)
   add_custom_command(OUTPUT ${schema_compiler}
