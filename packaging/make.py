@@ -260,7 +260,7 @@ def main():
         refuse_outdated(linked, architecture)
     made = release_files(binary, symbols, architecture, linked)
     if (profile := pathlib.Path(options.binary + ".profile")).exists():
-        made[f"skiff-linux-{architecture}.profile.tar.gz"] = profile.read_bytes()
+        made[f"skiff-linux-{architecture}.profdata"] = profile.read_bytes()
     target.mkdir(parents=True, exist_ok=True)
     (target / "SHA256SUMS.sig").unlink(missing_ok=True)
     for name, data in made.items():

@@ -55,7 +55,7 @@ def main():
     jobs = os.environ.get("CMAKE_BUILD_PARALLEL_LEVEL", str(os.cpu_count()))
     run(clone, "cmake", "--build", "build", "-j", jobs, "--", "--quiet", *(FILES or ["skiff"]), **other)
     if not FILES:
-        run(clone, sys.executable, "packaging/optimize.py", "--profile", *first.glob("*.profile.tar.gz"), **other)
+        run(clone, sys.executable, "packaging/optimize.py", "--profile", *first.glob("*.profdata"), **other)
     collect(clone, second, **other)
     names = FILES or sorted(os.listdir(first))
     same, _, _ = filecmp.cmpfiles(first, second, names, shallow=False)

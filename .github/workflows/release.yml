@@ -5,25 +5,17 @@ on:
     tags: ["v*"]
 permissions:
   contents: read
-env:
-  # The workspace belongs to another user than the container's root.
-  GIT_CONFIG_COUNT: 1
-  GIT_CONFIG_KEY_0: safe.directory
-  GIT_CONFIG_VALUE_0: "*"
 jobs:
   test:
     uses: ./.github/workflows/test.yml
   package:
     runs-on: ubuntu-24.04
-    container:
-      image: buildpack-deps:bookworm-scm
-      # The profile is recorded from a cluster, which needs the same as the tests.
-      options: --privileged --cgroupns host --init --volume /tmp
+    env:
+      SKIFF_CONTAINER_ENGINE: docker
     steps:
     - uses: actions/checkout@v5
       with:
         persist-credentials: false
-    - run: ./dev update-libraries
     - run: ./dev package all
     - run: ./dev reproduce
     - uses: actions/upload-artifact@v4
