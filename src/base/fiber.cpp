@@ -35,9 +35,16 @@ Fiber::Fiber()
       fiber_(std::allocator_arg, context::preallocated(stack_.sp, stack_.size, stack_),
              GuardedStack(), std::bind_front(&Fiber::run_functions, this)) {}
 
-// Without a function, run_functions() returns.
 Fiber::~Fiber() {
-  if (!function_) resume();
+  if (!function_) {
+    resume();  // run_functions() returns
+    return;
+  }
+  annotations_.leaving_loop(static_cast<char*>(stack_.sp) - stack_.size, stack_.size);
+  fiber_ = {};  // unwinds the fiber's stack, which skips the fiber's two annotations
+  annotations_.entered_fiber();
+  annotations_.leaving_fiber();
+  annotations_.entered_loop();
 }
 
 context::fiber Fiber::run_functions(context::fiber&& loop) {
