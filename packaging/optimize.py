@@ -11,25 +11,22 @@ import shlex
 import shutil
 import subprocess
 import sys
-import tarfile
 
-from make import ROOT, archive, compressed
-
+ROOT = pathlib.Path(__file__).resolve().parents[1]
 BUILD = ROOT / "build"
-# GCC identifies the functions of a profile by their source and object paths, so all paths are relative to BUILD.
+# Clang identifies a file-local function by the path of its unit, so the paths of units are relative to BUILD.
 OUTPUT = pathlib.Path("optimized")
-BINARY, PROFILE, HEADER = OUTPUT / "skiff", OUTPUT / "skiff.profile", OUTPUT / "pch.hpp"
+BINARY, PROFILE, MERGED = OUTPUT / "skiff", OUTPUT / "skiff.profile", OUTPUT / "merged.profdata"
 MODULES = re.compile(r"CMakeFiles/skiff_(base|http|api|store|client|registry|apiserver)\.dir/(unity|src)/")
-# The workloads hardly run these units.
-EXCLUDED = re.compile(r"\.(cel|crd|aggregator|openapi|printers|proxy|client|streaming|bootstrap)\.cxx")
 WORKLOADS = (
     "upstream_bench.py --skiff-only --scale 0.4 configmaps pods get list events nodes scheduling",
     "envelope_bench.py --nodes 100 --pods 2000",
 )
 JOBS = int(os.environ.get("CMAKE_BUILD_PARALLEL_LEVEL", os.cpu_count()))
-GENERATE = ["-fprofile-generate", "-fprofile-update=atomic"]
-# A function that the workloads never call is still optimized for speed.
-USE = ["-fprofile-use", "-fprofile-partial-training", "-fprofile-correction", f"-flto={JOBS}"]
+RECORDINGS = BUILD / OUTPUT / "recordings"
+GENERATE = [f"-fprofile-generate={RECORDINGS}", "-fprofile-update=atomic"]
+# The warning is about a function that has changed since the profile was recorded.
+USE = [f"-fprofile-use={MERGED}", "-Werror=backend-plugin", "-flto=thin"]
 
 
 def run(*command, **options):
@@ -40,56 +37,39 @@ def run(*command, **options):
 def units():
     """Yields the source file and the compiler's command line, without input and output, of each unit to compile again."""
     for entry in json.loads(pathlib.Path("compile_commands.json").read_text()):
-        words = shlex.split(entry["command"].replace(f"{BUILD}/", "").replace(f"{ROOT}/", "../"))
-        *command, _, target, _, source = words
-        if MODULES.match(target) and not EXCLUDED.search(target):
-            command = [word for word in command if not word.startswith(("-ffile-prefix-map", "-Werror"))]
-            yield pathlib.Path(source), [HEADER if word.endswith("cmake_pch.hxx") else word for word in command]
+        *command, _, target, _, source = shlex.split(entry["command"])
+        if MODULES.match(target):
+            yield pathlib.Path(os.path.relpath(source)), command
 
 
 def build(options):
     commands = dict(units())
-    HEADER.write_text('#pragma GCC system_header\n#include "../../src/base/pch.hpp"\n')
-    run(*commands[pathlib.Path("unity/base.cxx")][:-2], *options, "-w", "-x", "c++-header", HEADER)
 
     def compile_unit(source):
         target = OUTPUT / f"{source.stem}.o"
-        checks = ["-Werror=missing-profile", "-Werror=coverage-mismatch"]
-        run(*commands[source], *options, *checks, f"-frandom-seed={source}", "-c", source, "-o", target)
+        run(*commands[source], *options, "-c", source, "-o", target)
         return target
 
     with concurrent.futures.ThreadPoolExecutor(JOBS) as pool:
         objects = list(pool.map(compile_unit, commands))
-    os.remove(f"{HEADER}.gch")
     # The objects come before the libraries, so the linker does not use the libraries' copies of them.
     steps = subprocess.check_output(["ninja", "-t", "commands", "-s", "skiff"], text=True).split("&&")
     link = shlex.split(next(step for step in steps if " -o skiff " in step))
     output = link.index("-o") + 1
-    run(*link[:output], BINARY, *options, *objects, *link[output + 1 :])
+    run(*link[:output], BINARY, *options, *objects, *link[output + 1 :], "-fuse-ld=lld")
 
 
 def run_workloads():
-    sudo = [] if os.geteuid() == 0 else ["sudo"]
     for workload in WORKLOADS:
-        command = [*sudo, "env", f"SKIFF={BINARY.resolve()}", sys.executable, *workload.split()]
+        command = ["env", f"SKIFF={BINARY.resolve()}", sys.executable, *workload.split()]
         run(*command, cwd=ROOT / "tests" / "bench", stdout=subprocess.DEVNULL)
-
-
-def read_profile(path):
-    try:
-        with tarfile.open(path) as tar:
-            return {
-                os.path.basename(each.name): tar.extractfile(each).read() for each in tar if each.name.endswith(".gcda")
-            }
-    except (OSError, EOFError, tarfile.TarError) as error:
-        sys.exit(f"failed to read the profile {path}: {error}")
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--profile", help="use the profile of a release of this commit, instead of recording one")
     given = parser.parse_args().profile
-    counts = read_profile(given) if given else {}
+    counts = pathlib.Path(given).read_bytes() if given else None
     os.chdir(BUILD)
     if (
         not given
@@ -99,12 +79,14 @@ def main():
         return
     shutil.rmtree(OUTPUT, ignore_errors=True)
     OUTPUT.mkdir()
-    for name, data in counts.items():
-        (OUTPUT / name).write_bytes(data)
-    if not given:
+    if given:
+        MERGED.write_bytes(counts)
+    else:
         print("Building an instrumented binary, and recording its profile.", flush=True)
         build(GENERATE)
         run_workloads()
+        # A sparse profile omits the functions that never ran, so that they are still optimized for speed.
+        run("llvm-profdata-19", "merge", "--sparse", "-o", MERGED, RECORDINGS)
     print("Building with the profile.", flush=True)
     build(USE)
     run("objcopy", "--only-keep-debug", BINARY, f"{BINARY}.debug")
@@ -112,7 +94,7 @@ def main():
     if not given:
         run_workloads()  # as a smoke test
     # Written last, because it marks the directory as complete.
-    PROFILE.write_bytes(compressed(archive({f.name: (f.read_bytes(), 0o644) for f in OUTPUT.glob("*.gcda")}, 0)))
+    MERGED.rename(PROFILE)
 
 
 if __name__ == "__main__":
