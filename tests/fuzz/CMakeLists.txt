@@ -1,23 +1,15 @@
-# Each target is a libFuzzer entry point (docs/internals/fuzzing.md). The asan preset links it with libFuzzer. Other presets
+# Each target is a libFuzzer entry point (docs/internals/fuzzing.md). The fuzz preset links it with libFuzzer. Other presets
 # link it with fuzz_main.cpp, which replays the kept inputs and a fixed number of seeded mutations:
 #   build/tests/fuzz/fuzz_json [ITERATIONS [SEED]]   or   fuzz_json FILE...
 add_custom_target(fuzzers)
-add_library(skiff_fuzz_driver OBJECT corpus.cpp memory_limit.cpp)
-if(SKIFF_SANITIZER STREQUAL "address")
-  find_library(SKIFF_LIB_fuzzer NAMES clang_rt.fuzzer_no_main-${CMAKE_SYSTEM_PROCESSOR}
-               PATHS /usr/lib/llvm-19/lib/clang/19/lib/linux REQUIRED)
-  target_sources(skiff_fuzz_driver PRIVATE guided_main.cpp json_mutator.cpp)
-  target_link_libraries(skiff_fuzz_driver PUBLIC skiff_api ${SKIFF_LIB_fuzzer})
-  target_link_options(skiff_fuzz_driver PUBLIC -Wl,--wrap=__sanitizer_cov_trace_pc)
-  add_compile_options(${SKIFF_COLD_OPTIONS})
-  target_compile_options(skiff_fuzz_driver PRIVATE ${SKIFF_COLD_OPTIONS})
-  # The linker may choose a target's copy of an inline function, which must record coverage too.
-  add_compile_options(-fsanitize-coverage=trace-pc)
-  set(fuzz_pch skiff_cold_pch)
+add_library(skiff_fuzz_driver OBJECT memory_limit.cpp)
+if(SKIFF_SANITIZER STREQUAL "fuzzer")
+  target_sources(skiff_fuzz_driver PRIVATE libfuzzer_hooks.cpp json_mutator.cpp)
+  target_link_libraries(skiff_fuzz_driver PUBLIC skiff_api)
+  target_link_options(skiff_fuzz_driver PUBLIC -fsanitize=fuzzer LINKER:--wrap=LLVMFuzzerTestOneInput)
 else()
-  target_sources(skiff_fuzz_driver PRIVATE fuzz_main.cpp)
+  target_sources(skiff_fuzz_driver PRIVATE corpus.cpp fuzz_main.cpp)
   target_link_libraries(skiff_fuzz_driver PUBLIC skiff_base)
-  set(fuzz_pch skiff_test_pch)
 endif()
 skiff_use_pch(skiff_fuzz_driver)
 if(NOT SKIFF_SANITIZER)
