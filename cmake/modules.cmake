@@ -6,8 +6,10 @@
 # folders that need a translation unit of their own. See docs/decisions/0023-layout-and-build-time.md.
 define_property(GLOBAL PROPERTY SKIFF_MODULES BRIEF_DOCS "all modules")
 
-# Inlining only the smallest functions saves compile time and code. Unlike -Os, -O1 can use the precompiled headers of -O2.
+# Clang's default thresholds, 225 and 325, inline much more than GCC does, which costs compile time and code. Unlike -Os,
+# -O1 can use the precompiled headers of -O2.
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND (CMAKE_BUILD_TYPE STREQUAL "Release" OR SKIFF_SANITIZER))
+  set(SKIFF_HOT_OPTIONS -mllvm=-inline-threshold=75 -mllvm=-inlinehint-threshold=150)
   set(SKIFF_COLD_OPTIONS -O1 -mllvm=-inline-threshold=15 -mllvm=-inlinehint-threshold=15)
 endif()
 skiff_add_pchs(skiff_pch)
@@ -125,6 +127,7 @@ function(skiff_module name)
   if(ARG_COLD)
     target_compile_options(skiff_${name} PRIVATE ${SKIFF_COLD_OPTIONS})
   else()
+    target_compile_options(skiff_${name} PRIVATE ${SKIFF_HOT_OPTIONS})
     set_property(GLOBAL APPEND PROPERTY SKIFF_HOT_LIBRARIES skiff_${name})
   endif()
   set_property(GLOBAL APPEND PROPERTY SKIFF_MODULES ${name})

@@ -56,5 +56,8 @@ add_custom_command(OUTPUT ${time_zones}
 target_sources(skiff_api PRIVATE ${time_zones})
 
 # RapidJSON gains from more inlining.
-set_source_files_properties(src/api/codec/json_read.cpp PROPERTIES COMPILE_OPTIONS $<$<CONFIG:Release>:-O3>)
+if(SKIFF_HOT_OPTIONS)
+  set_source_files_properties(${root}/codec/json_read.cpp PROPERTIES
+    COMPILE_OPTIONS "-mllvm=-inline-threshold=250;-mllvm=-inlinehint-threshold=325")
+endif()
 list(APPEND separate codec/json_read.cpp)
