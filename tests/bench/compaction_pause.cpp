@@ -261,7 +261,7 @@ void compaction_pause(const std::string& directory, int revisions) {
   options.history_bytes = 0;
   auto disk = std::make_shared<DiskState>();
   disk->base_vfs = TimedVfs::kName;
-  auto log = std::move(*open_sqlite_log_on(loop.env(), options, disk));
+  auto log = *open_sqlite_log_on(loop.env(), options, disk);
   (void)loop.run(log->replay([](Record) {}));
   Revision next = fill(loop, *log, revisions);
   const Threads threads = threads_of(vfs.calls());

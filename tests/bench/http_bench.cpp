@@ -79,7 +79,7 @@ struct BenchHandler final : Handler {
   }
 
   Task<void> watch(Exchange& exchange) {
-    co_await exchange.start(Response::text(200, "watching\n"));
+    if (!co_await exchange.start(Response::text(200, "watching\n"))) co_return;
     for (;;) {
       co_await event_published.wait();
       const Result<void> written = co_await exchange.write(Buffers{Buffer(body)});
@@ -227,7 +227,7 @@ Task<void> watchers(Loop& loop, std::string base, int count, pid_t pid) {
   const TimePoint start = loop.clock.now();
   for (int i = 0; i < kRounds; ++i) {
     const std::size_t expected = counter.events + counter.watching;
-    co_await fetch(client, base + "/news");
+    (co_await fetch(client, base + "/news")).value();
     while (counter.events < expected) co_await loop.clock.sleep_for(1ms);
   }
   const double took = seconds_since(loop.clock, start);

@@ -140,7 +140,7 @@ void start(Member& m, raft::Id id, const fs::path& directory, const pki::Certifi
   m.address = "https://127.0.0.1:" + std::to_string(m.server->port());
   raft::EntriesOptions disk;
   disk.directory = (directory / "raft").string();
-  m.entries = std::move(*raft::open_raft_entries(m.loop.env, disk));
+  m.entries = *raft::open_raft_entries(m.loop.env, disk);
   store::SqliteOptions inner;
   inner.path = (directory / "state.db").string();
   inner.durability = store::Durability::relaxed;

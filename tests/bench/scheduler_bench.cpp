@@ -160,7 +160,7 @@ class Cluster {
       group->cancel();
       co_await group->join();
     }
-    co_await store->close();
+    (co_await store->close()).value();
     co_return out;
   }
 

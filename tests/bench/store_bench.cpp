@@ -167,7 +167,7 @@ void restart_time(const std::string& directory, int objects) {
     SqliteOptions options;
     options.path = path;
     options.durability = Durability::relaxed;
-    auto store = bench.open(std::move(*open_sqlite_log(bench.env(), options)), small);
+    auto store = bench.open(*open_sqlite_log(bench.env(), options), small);
     fill(bench, *store, objects, 1000);
     bench.close(std::move(store));
   });
@@ -175,7 +175,7 @@ void restart_time(const std::string& directory, int objects) {
     Bench bench;
     const double before = resident_mb();
     const TimePoint start = wall_clock.now();
-    auto store = bench.open(std::move(*open_sqlite_log(bench.env(), {.path = path})));
+    auto store = bench.open(*open_sqlite_log(bench.env(), {.path = path}));
     const double took = seconds_since(start);
     std::printf("restart, %7zu objects of 1 KB %7.2f s  %5.0f MB resident (%.0f before)\n",
                 store->range(Range::prefix("")).value().items.size(), took, resident_mb(), before);
@@ -190,12 +190,12 @@ void history_after_restart(const std::string& directory, int objects, int change
   options.path = directory + "/past";
   options.durability = Durability::relaxed;
   Bench bench;
-  auto store = bench.open(std::move(*open_sqlite_log(bench.env(), options)));
+  auto store = bench.open(*open_sqlite_log(bench.env(), options));
   fill(bench, *store, objects, 1000);
   const Revision at = store->revision();
   fill(bench, *store, changes, 1000);
   bench.close(std::move(store));
-  auto log = std::move(*open_sqlite_log(bench.env(), options));
+  auto log = *open_sqlite_log(bench.env(), options);
   Log* raw = log.get();
   store = bench.open(std::move(log));
   TimePoint start = wall_clock.now();
@@ -314,7 +314,7 @@ void fan_out(const char* name, int watchers, bool by_attribute, int commits) {
     WatchOptions options;
     options.range = Range::prefix("/registry/pods/");
     if (by_attribute) options.attribute = {"spec.nodeName", "node-" + std::to_string(i)};
-    watches.push_back(std::move(*store->watch(std::move(options))));
+    watches.push_back(*store->watch(std::move(options)));
     bench.tasks.spawn("watch", count_events(watches.back().get(), &seen));
   }
   while (bench.io.poll() > 0) {

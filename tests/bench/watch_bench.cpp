@@ -94,7 +94,7 @@ void fan_out(int watchers, int commits, int batch_size) {
   std::vector<std::unique_ptr<Watch>> watches;
   std::uint64_t seen = 0;
   for (int i = 0; i < watchers; ++i) {
-    watches.push_back(std::move(*bench.store->watch({.range = Range::prefix("/registry/pods/")})));
+    watches.push_back(*bench.store->watch({.range = Range::prefix("/registry/pods/")}));
     bench.tasks.spawn("watch", count_events(watches.back().get(), &seen));
   }
   bench.settle();
@@ -125,7 +125,7 @@ void idle(const char* what, int watchers, bool attribute) {
     WatchOptions options;
     options.range = Range::prefix("/registry/pods/");
     if (attribute) options.attribute = {"spec.nodeName", "node-" + std::to_string(i)};
-    watches.push_back(std::move(*bench.store->watch(std::move(options))));
+    watches.push_back(*bench.store->watch(std::move(options)));
     bench.tasks.spawn("watch", count_events(watches.back().get(), &seen));
   }
   bench.settle();

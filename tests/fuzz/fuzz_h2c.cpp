@@ -21,13 +21,13 @@ Task<void> call(H2cClient* client, bool with_body) {
   RequestStream& exchange = **stream;
   if (with_body) {
     const std::string body(100, 'x');
-    co_await exchange.write(body);
-    co_await exchange.finish();
+    (void)co_await exchange.write(body);  // the input may make it fail
+    (void)co_await exchange.finish();     // the input may make it fail
   }
   const auto responded = co_await exchange.responded();
   if (!responded) co_return;
   SKIFF_ASSERT(exchange.status() >= 200 && exchange.status() <= 999, "a final status");
-  co_await exchange.read_all(1000);
+  (void)co_await exchange.read_all(1000);  // the input may make it fail
   for (const Headers& fields : {exchange.headers(), exchange.trailers()}) {
     for (const Headers::Field& field : fields) {
       SKIFF_ASSERT((field.name + field.value).find_first_of("\r\n") == std::string::npos,

@@ -23,7 +23,8 @@ struct Echo final : Handler {
     if (request.method == Method::get) {
       const Result<void> started = co_await exchange.start(Response::text(200, request.target));
       if (!started) co_return;
-      co_await exchange.write(Buffers{Buffer(std::string(100'000, 'x'))});
+      // The input may have reset the stream.
+      (void)co_await exchange.write(Buffers{Buffer(std::string(100'000, 'x'))});
     } else {
       exchange.respond(Response::text(200, std::move(request.body)));
     }

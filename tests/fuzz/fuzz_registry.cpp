@@ -24,7 +24,7 @@ Task<void> pull(Env env, std::vector<RegistryAuth> auths) {
   const auto document = co_await repository.document(digest);
   SKIFF_ASSERT(!document || *document == "{}", "a document matches its digest");
   const auto blob = co_await repository.blob(digest, 1);
-  if (blob) co_await (*blob)->read_all(1000);
+  if (blob) (void)co_await (*blob)->read_all(1000);  // the input may make it fail
 }
 
 void check_request(std::string_view request) {

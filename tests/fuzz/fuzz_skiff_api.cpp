@@ -46,7 +46,7 @@ struct Server {
     options = process::parse_server_options(flags, {}).value();
     Env& env = cluster.env();
     identity = membership::load_or_create_identity(env, options, "10.43.0.1").value();
-    encryption = std::move(membership::Encryption::open(env, options).value());
+    encryption = membership::Encryption::open(env, options).value();
     asio::co_spawn(env.executor, encryption->initialize(&cluster.registry().store()),
                    [](auto...) {});
     api.emplace(env, options, identity, cluster.registry(), *encryption, membership);

@@ -382,11 +382,11 @@ TEST_CASE("guards and the election term are checked with the write") {
     const auto allowed = co_await a.write(op);
     CHECK(allowed.has_value());
 
-    co_await a.write(put("/q/one", ""));
+    (co_await a.write(put("/q/one", ""))).value();
     const auto not_empty = co_await a.write(op);
     CHECK(not_empty.error().code == Code::conflict);
     op.guards.pop_back();
-    co_await a.write(erase("/parent"));
+    (co_await a.write(erase("/parent"))).value();
     const auto erased = co_await a.write(op);
     CHECK(erased.error().code == Code::conflict);
 

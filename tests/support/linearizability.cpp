@@ -1,3 +1,9 @@
+// libstdc++ 12's stable_sort calls a deprecated function in this header, which Clang reports.
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wdeprecated-declarations"
+#include <memory>
+#pragma GCC diagnostic pop
+
 #include "support/linearizability.hpp"
 
 #include <algorithm>

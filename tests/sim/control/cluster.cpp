@@ -166,11 +166,11 @@ SimCluster::SimCluster(std::uint64_t seed, std::string root, membership::Identit
       directory(std::move(root)),
       identity(std::move(initial)),
       requests(env.executor) {
-  store = std::move(run(store::Store::open(env, store::make_memory_log(), {})).value());
+  store = run(store::Store::open(env, store::make_memory_log(), {})).value();
   monitor.follow(*store);
   tokens = std::make_unique<apiserver::ServiceAccountTokens>(
-      env, apiserver::TokenOptions{
-               std::move(pki::PrivateKey::from_pem(identity.service_account_key_pem).value())});
+      env,
+      apiserver::TokenOptions{pki::PrivateKey::from_pem(identity.service_account_key_pem).value()});
   api_server = std::make_unique<ApiServerProcess>(*this);
   controllers = std::make_unique<ControllerProcess>(*this);
   for (std::uint32_t i = 0; i < kMachines; ++i) {

@@ -32,7 +32,7 @@ membership::Identity make_identity(const std::string& directory) {
 HttpsServer::HttpsServer(Env env, SimCluster& cluster, TaskGroup& tasks)
     : identity_(cluster.identity),
       options_(server_options(cluster.directory)),
-      encryption_(std::move(membership::Encryption::open(env, options_).value())),
+      encryption_(membership::Encryption::open(env, options_).value()),
       membership_(membership::make_membership(env, options_)),
       cluster_api_(env, options_, identity_, *cluster.registry, *encryption_, *membership_),
       tunnels_(env, *cluster.registry),

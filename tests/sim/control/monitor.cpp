@@ -13,11 +13,11 @@ void Monitor::follow(store::Store& store) {
   store::WatchOptions options;
   options.range = store::Range::prefix("/");
   options.max_pending = 1'000'000;
-  watch_ = std::move(store.watch(std::move(options)).value());
+  watch_ = store.watch(std::move(options)).value();
 }
 
 void Monitor::poll() {
-  const std::vector<store::Event> events = std::move(watch_->poll().value());
+  const std::vector<store::Event> events = watch_->poll().value();
   for (const store::Event& event : events) {
     const std::string& key = event.item->key;
     const auto is = [&key](const char* resource) { return key.find(resource) != key.npos; };

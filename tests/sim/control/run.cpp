@@ -339,7 +339,7 @@ class Run {
 
   Inventory inventory() {
     Inventory out;
-    const store::Page page = std::move(cluster_.store->range(store::Range::prefix("/")).value());
+    const store::Page page = cluster_.store->range(store::Range::prefix("/")).value();
     for (const store::ItemPtr& item : page.items) {
       if (item->key.find("/events/") == std::string::npos) ++out["key " + item->key];
     }

@@ -68,7 +68,7 @@ class Clients {
     http_ = std::make_unique<client::HttpClient>(env_, access);
   }
 
-  Task<void> close() { co_await store_->close(); }
+  Task<void> close() { (co_await store_->close()).value(); }
 
   registry::User user_;
   asio::io_context io_{1};
@@ -177,10 +177,11 @@ Task<void> watch_events(Client* client, std::string* transcript) {
   const auto list = co_await client->list(maps, options);
   options.resource_version = list->resource_version;
   auto stream = co_await client->watch(maps, options);
-  co_await client->create(maps, config_map("b", "1"));
-  co_await client->create(maps, config_map("a", "1"));
-  co_await client->patch(maps.at("default", "a"), api::PatchType::merge, changed_data("2"));
-  co_await client->remove(maps.at("default", "a"));
+  (co_await client->create(maps, config_map("b", "1"))).value();
+  (co_await client->create(maps, config_map("a", "1"))).value();
+  (co_await client->patch(maps.at("default", "a"), api::PatchType::merge, changed_data("2")))
+      .value();
+  (co_await client->remove(maps.at("default", "a"))).value();
   for (int seen = 0; seen < 3;) {
     const auto events = co_await (*stream)->next();
     for (const client::WatchEvent& e : *events) {
@@ -195,11 +196,11 @@ Task<void> watch_events(Client* client, std::string* transcript) {
 Task<void> two_nodes(Client* client, std::string* /*transcript*/) {
   for (const char* name : {"a", "b"}) {
     Value node = Value::object({{"metadata", Value::object({{"name", name}})}});
-    co_await client->create(resources::kNodes, std::move(node));
+    (co_await client->create(resources::kNodes, std::move(node))).value();
   }
   Value secret = config_map("secret", "hidden");
   secret.erase("data");
-  co_await client->create(resources::kSecrets.in("default"), std::move(secret));
+  (co_await client->create(resources::kSecrets.in("default"), std::move(secret))).value();
 }
 
 Task<void> as_node_a(Client* client, std::string* transcript) {

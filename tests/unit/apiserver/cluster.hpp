@@ -159,7 +159,7 @@ class Cluster {
     api_ = std::make_unique<apiserver::ApiServer>(env_, *registry_, tokens_.get(),
                                                   std::move(*api_options));
   }
-  Task<void> close() { co_await store_->close(); }
+  Task<void> close() { (co_await store_->close()).value(); }
 
   Task<void> serve(Call call, std::string user, Recorder* out) {
     http::Request request = to_request(std::move(call), user);

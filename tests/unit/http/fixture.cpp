@@ -48,7 +48,7 @@ Task<void> TestHandler::watch(Exchange& exchange) {
 }
 
 Task<void> TestHandler::write_flood(Exchange& exchange) {
-  co_await exchange.start(Response::text(200, ""));
+  if (!co_await exchange.start(Response::text(200, ""))) co_return;
   const auto block = std::make_shared<const std::string>(256 * 1024, 'x');
   for (;;) {
     const Result<void> written = co_await exchange.write(Buffers{Buffer(block)});
@@ -104,17 +104,19 @@ Task<void> TestHandler::handle(Request request, Exchange& exchange) {
       pieces.push_back(Buffer::literal("item,"));
     exchange.respond(Response::make(200, "text/plain", std::move(pieces)));
   } else if (path == "/stream" || path == "/abort") {
-    co_await exchange.start(Response::text(200, "head\n"));
+    if (!co_await exchange.start(Response::text(200, "head\n"))) co_return;
     for (std::size_t i = 0; i < number(request, "n"); ++i) {
-      co_await exchange.write(Buffers{Buffer::literal("part "), Buffer(std::to_string(i) + "\n")});
+      if (!co_await exchange.write(
+              Buffers{Buffer::literal("part "), Buffer(std::to_string(i) + "\n")}))
+        co_return;
     }
     if (path == "/abort") exchange.abort();
   } else if (path == "/known") {
     Response head = Response::text(200, "");
     head.length = number(request, "n");
-    co_await exchange.start(std::move(head));
+    if (!co_await exchange.start(std::move(head))) co_return;
     for (std::size_t i = 0; i < number(request, "send"); ++i) {
-      co_await exchange.write(Buffers{Buffer::literal("x")});
+      if (!co_await exchange.write(Buffers{Buffer::literal("x")})) co_return;
     }
   } else if (path == "/read") {
     co_await count_body(request.body.size(), number(request, "most"), exchange);

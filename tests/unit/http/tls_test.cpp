@@ -48,7 +48,7 @@ Task<Handshake> request_over_tls(Env env, const TlsContext* context, std::uint16
   Scratch scratch;
   Stream stream(env.executor, *start_connect(resolve("127.0.0.1", port)->front()), scratch);
   const WallTime now = env.clock->wall() + std::chrono::floor<std::chrono::seconds>(ahead);
-  SslPtr session = std::move(*context->client_session(now, "127.0.0.1", port));
+  SslPtr session = *context->client_session(now, "127.0.0.1", port);
   SSL* const ssl = session.get();
   if (groups != nullptr) SSL_set1_groups_list(ssl, groups);
   stream.set_tls(std::move(session));

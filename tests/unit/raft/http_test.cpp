@@ -120,7 +120,7 @@ struct Fixture {
     EntriesOptions disk;
     disk.directory = (path / std::to_string(id)).string();
     disk.segment_bytes = 256U << 10U;
-    peer->entries = std::move(*open_raft_entries(real.env, disk));
+    peer->entries = *open_raft_entries(real.env, disk);
     RaftOptions raft;
     raft.id = id;
     raft.address = peer->address;
@@ -131,13 +131,13 @@ struct Fixture {
       store::SqliteOptions database;
       database.path = (path / (std::to_string(id) + ".db")).string();
       database.durability = store::Durability::relaxed;
-      raft.inner = std::move(*store::open_sqlite_log(real.env, database));
+      raft.inner = *store::open_sqlite_log(real.env, database);
     } else {
       raft.inner = std::make_unique<raft::test::FakeInner>(std::make_shared<raft::test::Disk>());
     }
     raft.network = peer->network.get();
     raft.entries = peer->entries.get();
-    peer->log = std::move(*make_raft_log(real.env, std::move(raft)));
+    peer->log = *make_raft_log(real.env, std::move(raft));
     peer->raft = peer->log.get();
     peers.push_back(std::move(peer));
     open(*peers.back(), with_store);

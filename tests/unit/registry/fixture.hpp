@@ -79,7 +79,7 @@ class Fixture {
     started.value();
     client = std::make_unique<registry::DirectClient>(*registry, registry::master_user("test"));
   }
-  Task<void> close() { co_await store->close(); }
+  Task<void> close() { (co_await store->close()).value(); }
 };
 
 }  // namespace skiff::test

@@ -98,10 +98,10 @@ class FakeS3 final : public http::Handler {
     }
     head.length = text.size();
     const bool broken = breaks-- > 0;
-    co_await exchange->start(std::move(head));
+    if (!co_await exchange->start(std::move(head))) co_return;
     http::Buffers body;
     body.emplace_back(broken ? text.substr(0, text.size() / 2) : text);
-    co_await exchange->write(std::move(body));
+    if (!co_await exchange->write(std::move(body))) co_return;
     if (broken) exchange->abort();
   }
 

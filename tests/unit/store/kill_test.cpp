@@ -90,7 +90,7 @@ int check(const std::string& path, const std::map<int, Ack>& newest) {
   loop.threads = true;
   auto log = open_sqlite_log(loop.env(), {.path = path});
   REQUIRE(log.has_value());
-  auto store = std::move(*loop.run(Store::open(loop.env(), std::move(*log), StoreOptions{})));
+  auto store = *loop.run(Store::open(loop.env(), std::move(*log), StoreOptions{}));
   int highest = 0;
   for (const auto& [writer, ack] : newest) {
     CHECK(store->revision() >= ack.revision);

@@ -31,8 +31,7 @@ class World {
       : random_(seed), shared_(std::make_shared<SharedState>(loop_.executor())) {
     for (int n = 1; n <= kServers; ++n) {
       auto log = std::make_unique<SharedLog>(shared_, n);
-      stores_.push_back(
-          std::move(*loop_.run(Store::open(loop_.env(), std::move(log), StoreOptions{}))));
+      stores_.push_back(*loop_.run(Store::open(loop_.env(), std::move(log), StoreOptions{})));
       readers_.emplace_back(committed_, n);
     }
   }
@@ -174,7 +173,7 @@ class World {
       const auto page = store.range(Range::prefix("/")).value();
       for (const auto& item : page.items) seen[item->key] = item->modified;
       check_no_error(reader.checker.listed(page.revision, seen));
-      reader.watch = std::move(*store.watch({.range = Range::prefix("/"), .after = page.revision}));
+      reader.watch = *store.watch({.range = Range::prefix("/"), .after = page.revision});
     }
     const auto events = reader.watch->poll();
     if (!events) {

@@ -12,7 +12,7 @@ struct Machine {
   ~Machine() { close(); }
   void open() {
     auto log = std::make_unique<SharedLog>(shared, 1);
-    store = std::move(*loop.run(Store::open(loop.env(), std::move(log), options)));
+    store = *loop.run(Store::open(loop.env(), std::move(log), options));
   }
   void close() {
     if (store) (void)loop.run(store->close());
@@ -55,7 +55,7 @@ TEST_CASE("a large history is read in slices, in order and without gaps") {
   machine.write(20'000);
   machine.restart();
   CHECK(machine.shared->reads == 0);
-  auto watch = std::move(*machine.store->watch({.range = Range::prefix("/"), .after = 1}));
+  auto watch = *machine.store->watch({.range = Range::prefix("/"), .after = 1});
   std::vector<Revision> seen;
   bool done = false;
   int turns = 0;
@@ -87,13 +87,13 @@ TEST_CASE("history beyond the limit is not loaded into memory") {
   machine.write(5000);
   machine.restart();
   log::set_level(log::Level::off);
-  auto far = std::move(*machine.store->watch({.range = Range::prefix("/"), .after = 1}));
+  auto far = *machine.store->watch({.range = Range::prefix("/"), .after = 1});
   machine.loop.settle();
   CHECK(far->poll().error().code == Code::expired);
   CHECK(machine.store->window() == machine.store->revision());
   // A more recent revision is still available.
   const Revision near = machine.store->revision() - 100;
-  auto watch = std::move(*machine.store->watch({.range = Range::prefix("/"), .after = near}));
+  auto watch = *machine.store->watch({.range = Range::prefix("/"), .after = near});
   machine.loop.settle();
   CHECK(watch->poll().value().size() == 100);
   log::set_level(log::Level::info);
@@ -124,7 +124,7 @@ TEST_CASE("closing while a watch reads history") {
   Machine machine;
   machine.write(100);
   machine.restart();
-  auto watch = std::move(*machine.store->watch({.range = Range::prefix("/"), .after = 1}));
+  auto watch = *machine.store->watch({.range = Range::prefix("/"), .after = 1});
   machine.close();
   CHECK(watch->poll().error().code == Code::unavailable);
 }

@@ -121,12 +121,12 @@ class Script {
   void open(StoreOptions options) {
     options_ = options;
     auto log = std::make_unique<FakeLog>(control_);
-    servers_[1].store = std::move(*loop_.run(Store::open(loop_.env(), std::move(log), options)));
+    servers_[1].store = *loop_.run(Store::open(loop_.env(), std::move(log), options));
   }
   void open_shared(int number) {
     auto log = std::make_unique<SharedLog>(shared_, number);
     auto store = Store::open(loop_.env(), std::move(log), options_);
-    servers_[number].store = std::move(*loop_.run(std::move(store)));
+    servers_[number].store = *loop_.run(std::move(store));
   }
   void close(Server& server) {
     server.watches.clear();

@@ -10,9 +10,7 @@ namespace skiff::store::testing::snapshot_test {
 namespace {
 
 struct Cluster {
-  Cluster() {
-    store = std::move(*loop.run(Store::open(loop.env(), make_memory_log(), StoreOptions{})));
-  }
+  Cluster() { store = *loop.run(Store::open(loop.env(), make_memory_log(), StoreOptions{})); }
   ~Cluster() { (void)loop.run(store->close()); }
   void put(const std::string& key, std::string value) {
     Op op = testing::put(key, std::move(value));

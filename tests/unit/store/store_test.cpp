@@ -7,7 +7,7 @@ namespace skiff::store::testing::store_test {
 namespace {
 
 std::unique_ptr<Store> open_memory(Loop& loop, StoreOptions options = {}) {
-  return std::move(*loop.run(Store::open(loop.env(), make_memory_log(), options)));
+  return *loop.run(Store::open(loop.env(), make_memory_log(), options));
 }
 
 void must_commit(Loop& loop, Store& store, Op op) {
@@ -40,7 +40,7 @@ Task<void> read_all(Watch* watch, Reader* reader) {
 TEST_CASE("a waiting watch is woken in the same iteration as the commit") {
   Loop loop;
   auto store = open_memory(loop);
-  auto watch = std::move(*store->watch({.range = Range::prefix("/")}));
+  auto watch = *store->watch({.range = Range::prefix("/")});
   Reader reader;
   loop.spawn(read_all(watch.get(), &reader));
   loop.settle();
@@ -68,8 +68,8 @@ TEST_CASE("a waiting watch is woken in the same iteration as the commit") {
 TEST_CASE("a closed store refuses, and a watch may outlive it") {
   Loop loop;
   auto store = open_memory(loop);
-  auto watch = std::move(*store->watch({.range = Range::prefix("/")}));
-  auto past = std::move(*store->watch({.range = Range::key("/k"), .after = 1}));
+  auto watch = *store->watch({.range = Range::prefix("/")});
+  auto past = *store->watch({.range = Range::key("/k"), .after = 1});
   REQUIRE(loop.run(store->close()).has_value());
   CHECK(loop.run(store->commit(ops(put("/a", "1"))))[0].error().code == Code::unavailable);
   CHECK(store->watch({.range = Range::prefix("/")}).error().code == Code::unavailable);
@@ -82,7 +82,7 @@ TEST_CASE("a closed store refuses, and a watch may outlive it") {
 TEST_CASE("every reader shares one item, and values are no larger than they must be") {
   Loop loop;
   auto store = open_memory(loop);
-  auto watch = std::move(*store->watch({.range = Range::prefix("/")}));
+  auto watch = *store->watch({.range = Range::prefix("/")});
   Op op = put("/a", std::string(1000, 'x') + "rv=");
   op.revision_slot = 1003;
   op.value.reserve(100'000);
@@ -101,7 +101,7 @@ TEST_CASE("writes are rejected when too many are pending") {
   auto log = std::make_unique<FakeLog>(control);
   StoreOptions options;
   options.max_waiting_bytes = 1000;
-  auto store = std::move(*loop.run(Store::open(loop.env(), std::move(log), options)));
+  auto store = *loop.run(Store::open(loop.env(), std::move(log), options));
   control->held = true;
   std::vector<Code> codes;
   auto write = [&](std::string key) -> Task<void> {
@@ -127,11 +127,14 @@ TEST_CASE("large compactions and watch resumptions yield to the event loop") {
   std::vector<Op> many;
   for (int i = 0; i < 20'000; ++i) many.push_back(put("/k/" + std::to_string(i % 100), "x"));
   (void)loop.run(store->commit(std::move(many)));
-  auto watch = std::move(*store->watch({.range = Range::key("/k/7"), .after = 1}));
+  auto watch = *store->watch({.range = Range::key("/k/7"), .after = 1});
   int turns = 0;
   bool done = false;
   auto count_turns = [&]() -> Task<void> {
-    for (; !done; ++turns) co_await yield();
+    while (!done) {
+      co_await yield();
+      ++turns;
+    }
   };
   auto compact = [&]() -> Task<void> {
     CHECK((co_await store->compact(store->revision())).has_value());
@@ -199,7 +202,7 @@ struct Replica {
     options.range = range;
     options.after = page->revision;
     options.max_pending = 30;
-    watch = std::move(*store.watch(std::move(options)));
+    watch = *store.watch(std::move(options));
   }
   void read(Store& store) {
     const auto events = watch->poll();
@@ -256,7 +259,7 @@ void random_run(std::uint64_t seed) {
   Loop loop;
   auto control = std::make_shared<FakeLog::Control>(loop.executor());
   auto log = std::make_unique<FakeLog>(control);
-  auto store = std::move(*loop.run(Store::open(loop.env(), std::move(log), StoreOptions{})));
+  auto store = *loop.run(Store::open(loop.env(), std::move(log), StoreOptions{}));
   Model model;
   model.at[0] = {};
   std::vector<Replica> replicas(4);

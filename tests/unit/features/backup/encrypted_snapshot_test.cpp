@@ -38,7 +38,7 @@ Task<Result<store::SnapshotInfo>> save(Env env, std::string path) {
   store::SnapshotOptions how;
   how.cluster = "0123456789abcdef";
   auto saved = co_await store::save_snapshot(env, *store, std::move(path), how);
-  co_await store->close();
+  (co_await store->close()).value();
   co_return saved;
 }
 

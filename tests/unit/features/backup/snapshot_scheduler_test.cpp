@@ -55,7 +55,7 @@ class Fixture {
 
   void open(std::unique_ptr<store::Log> log) {
     store::StoreOptions options;
-    store = std::move(run(store::Store::open(env, std::move(log), options)).value());
+    store = run(store::Store::open(env, std::move(log), options)).value();
   }
   store::Revision put(std::string key) {
     store::Op op;
@@ -94,7 +94,7 @@ class Fixture {
   bool failing = false;
 
  private:
-  static Task<void> close(store::Store* s) { co_await s->close(); }
+  static Task<void> close(store::Store* s) { (co_await s->close()).value(); }
   static Task<Result<SnapshotInfo>> reject() {
     co_return Error{Code::unavailable, "the disk is full"};
   }
@@ -222,7 +222,7 @@ TEST_CASE("a restored database continues above all known revisions") {
   sqlite.path = b.directory.string() + "/state.db";
   std::vector<store::Record> copy = records;
   REQUIRE(b.run(build_database(b.env, sqlite, std::move(copy), 1000)).has_value());
-  b.open(std::move(store::open_sqlite_log(b.env, sqlite).value()));
+  b.open(store::open_sqlite_log(b.env, sqlite).value());
   CHECK(b.store->revision() > 1000);
   for (const store::Record& r : records) {
     const auto found = b.store->get(r.item->key);

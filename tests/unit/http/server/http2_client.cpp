@@ -171,7 +171,7 @@ Task<bool> Http2Client::until(std::function<bool()> condition) {
   while (!condition()) {
     if (ended_ || env_.clock->now() > latest) co_return false;
     // Conditions may depend on the server alone: look again soon.
-    co_await with_timeout(*env_.clock, 20ms, std::string(), turn());
+    (void)co_await with_timeout(*env_.clock, 20ms, std::string(), turn());
   }
   co_return true;
 }

@@ -51,7 +51,7 @@ class TokenHandler final : public TestHandler {
     const auto early = co_await with_timeout(*env.clock, 1ms, std::string(), (*stream)->read());
     timed_out = early.has_error();
     const auto late = co_await (*stream)->read();
-    co_await (*stream)->write(Buffers{Buffer(*late)});
+    (co_await (*stream)->write(Buffers{Buffer(*late)})).value();
   }
 
   const std::thread::id thread_ = std::this_thread::get_id();

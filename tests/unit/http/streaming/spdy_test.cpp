@@ -125,11 +125,11 @@ class UpperCaseHandler final : public Handler {
       if (event->type == Channels::Event::Type::opened) {
         opened += event->headers.get("streamtype");
       } else if (event->type == Channels::Event::Type::ended) {
-        co_await channels->finish(event->channel);
+        if (!co_await channels->finish(event->channel)) co_return;
       } else {
         std::string text = std::move(event->bytes);
         for (char& c : text) c = static_cast<char>(std::toupper(c));
-        co_await channels->write(event->channel, std::move(text));
+        if (!co_await channels->write(event->channel, std::move(text))) co_return;
       }
     }
   }

@@ -36,7 +36,8 @@ class EchoHandler final : public Handler {
         co_return;
       }
       received += std::to_string(event->channel) + " " + std::to_string(event->bytes.size()) + "\n";
-      co_await channels->write(event->channel + 1, std::move(event->bytes));
+      // Keeps recording what a client sent before it disconnected.
+      (void)co_await channels->write(event->channel + 1, std::move(event->bytes));
     }
   }
   std::string received;
@@ -54,8 +55,9 @@ class CancelledWriter final : public Handler {
     auto socket = co_await WebSocket::accept(env_, std::move(request), &exchange, std::string());
     const auto text = std::make_shared<std::string>(16 * 1024 * 1024, 'x');
     Buffers message{Buffer(text, *text)};
-    co_await with_timeout(*env_.clock, 1ms, std::string(),
-                          (*socket)->write(std::move(message), false));
+    // The timeout is what cancels the write.
+    (void)co_await with_timeout(*env_.clock, 1ms, std::string(),
+                                (*socket)->write(std::move(message), false));
     std::ranges::fill(*text, '!');
     overwritten = true;
     co_await env_.clock->sleep_for(1h);
