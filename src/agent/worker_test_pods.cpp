@@ -91,10 +91,10 @@ Task<void> create_test_mirror(Env env, client::Client* client, api::Value pod) {
 Task<void> delete_test_mirror(Env env, client::Client* client, std::string id) {
   client::DeleteOptions at_once;
   at_once.grace_period_seconds = 0;
+  // If this fails, the kubelet deletes the stale mirror pod.
   (void)co_await with_timeout(
       *env.clock, kTestObjectTimeout, "waiting",
-      client->remove(client::resources::kPods.at(kTestPodNamespace, test_pod_name(id)),
-                     at_once));  // the kubelet deletes stale mirror pods
+      client->remove(client::resources::kPods.at(kTestPodNamespace, test_pod_name(id)), at_once));
 }
 
 netlink::IpAddress first_address(netlink::Prefix range) {

@@ -121,8 +121,8 @@ Task<void> FilterChain::dispatch_audited(std::unique_ptr<Context> context, http:
                                          Result<void> allowed, std::unique_ptr<AuditEntry> entry) {
   // Also when the client leaves a stream, which ends this task.
   const ScopeExit complete([&] { entry->completed(); });
-  co_await entry->capture_request(&context->request,
-                                  context->real_user ? context->real_user->name : std::string());
+  const std::string user_name = context->real_user ? context->real_user->name : std::string();
+  co_await entry->capture_request(&context->request, user_name);
   context->audit = &entry->annotations();
   AuditedExchange audited_exchange(*exchange, *entry);
   co_await dispatch(std::move(context), &audited_exchange, std::move(allowed));

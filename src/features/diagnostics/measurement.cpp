@@ -123,9 +123,8 @@ class GroupTest {
   Task<Result<agent::TestPodInfo>> start_pod(std::size_t node) {
     std::string source = server_["tunnels"][nodes_[node].name].as_string();
     if (nodes_[node].has_external_ip) source.clear();
-    SKIFF_CO_TRY(const api::Value info,
-                 co_await send(node, http::Method::post,
-                               source.empty() ? "" : "?source=" + http::percent_encode(source)));
+    const std::string query = source.empty() ? "" : "?source=" + http::percent_encode(source);
+    SKIFF_CO_TRY(const api::Value info, co_await send(node, http::Method::post, query));
     co_return agent::TestPodInfo::parse(info);
   }
 

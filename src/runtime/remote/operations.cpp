@@ -116,9 +116,9 @@ Task<Result<std::string>> RemoteRuntime::run_sandbox(SandboxConfig config) {
       if (listed) break;
       co_await env_.clock->sleep_for(1s);
     }
-    (void)co_await cgroup_thread_.run([cgroups, group = pod_cgroup(config)] {
-      return cgroups->remove(group);
-    });  // fails if another sandbox uses it
+    // This fails if another sandbox uses it.
+    (void)co_await cgroup_thread_.run(
+        [cgroups, group = pod_cgroup(config)] { return cgroups->remove(group); });
     co_return reply.error();
   }
   const std::string id = reply->text(1);
