@@ -10,6 +10,10 @@ define_property(GLOBAL PROPERTY SKIFF_MODULES BRIEF_DOCS "all modules")
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang" AND (CMAKE_BUILD_TYPE STREQUAL "Release" OR SKIFF_SANITIZER))
   set(SKIFF_COLD_OPTIONS -O1 -mllvm=-inline-threshold=15 -mllvm=-inlinehint-threshold=15)
 endif()
+if(SKIFF_SANITIZER STREQUAL "address")
+  # Optimizing UBSan's checks takes longer than it saves in the tests. The precompiled headers differ only in __OPTIMIZE__.
+  set(SKIFF_COLD_OPTIONS -O0 -Xclang=-fno-validate-pch)
+endif()
 skiff_add_pchs(skiff_pch)
 
 # Adds the translation unit NAME, which includes the given sources by their paths below an include directory of TARGET.
@@ -71,7 +75,7 @@ endfunction()
 
 function(skiff_module name)
   cmake_parse_arguments(ARG "FEATURE;COLD" "" "MODULES;LIBS" ${ARGN})
-  if(SKIFF_SANITIZER STREQUAL "address" AND NOT name MATCHES "^(base|http|api)$")
+  if(SKIFF_SANITIZER AND NOT name MATCHES "^(base|http|api|store)$")
     set(ARG_COLD ON)  # optimizing instrumented code takes long, and pays off only in the most used modules
   endif()
   set(folder ${name})
