@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "skiff/base/memory.hpp"
+#include "skiff/base/scope_exit.hpp"
 
 namespace skiff::kubelet {
 
@@ -18,15 +19,22 @@ Result<Shares::Lease> StreamQuota::reserve(std::size_t bytes) {
         "failed to open a stream: namespace " + namespace_ +
             " has too many exec, attach and port-forward streams on this node; close some"};
   }
-  lease.on_revoked([this] {
-    revoked_ = true;
-    changed_.notify_all();
-  });
+  lease.on_revoked([this] { revoke(); });
   return lease;
 }
 
 Task<void> StreamQuota::revoked() {
   while (!revoked_) co_await changed_.wait();
+}
+
+Task<void> StreamQuota::revoke_when_cancelled() {
+  const ScopeExit cancelled([this] { revoke(); });
+  while (true) co_await changed_.wait();
+}
+
+void StreamQuota::revoke() {
+  revoked_ = true;
+  changed_.notify_all();
 }
 
 }  // namespace skiff::kubelet

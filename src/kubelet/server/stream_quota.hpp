@@ -24,8 +24,12 @@ class StreamQuota {
   Result<Shares::Lease> reserve(std::size_t bytes);
   // Returns once another namespace has taken one of the leases. The session must end then.
   Task<void> revoked();
+  // Never returns. Cancelling it ends the session in the same way.
+  Task<void> revoke_when_cancelled();
 
  private:
+  void revoke();
+
   Shares& memory_;
   std::string namespace_;
   bool revoked_ = false;

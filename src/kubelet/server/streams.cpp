@@ -163,20 +163,25 @@ Task<void> NodeStreams::handle(http::Request request, http::Exchange* exchange,
   if (path.size() != (forwards ? 3 : 4)) {
     co_return exchange->respond(http::Response::text(404, "404 page not found\n"));
   }
-  Result<void> done = Error{Code::not_found, "pod does not exist"};
+  std::optional<Result<void>> done = Error{Code::not_found, "pod does not exist"};
   StreamQuota quota(env_.executor, memory_, path[1]);
   if (PodWorker* worker = find_(path[1], path[2])) {
     const std::string uid = worker->pod()->uid();
     if (forwards) {
-      done = co_await forward(std::move(request), exchange, &quota, uid);
+      done = co_await race_for(forward(std::move(request), exchange, &quota, uid),
+                               quota.revoke_when_cancelled());
     } else if (const auto container = worker->instance(path[3], false)) {
       const std::string id = container->id;
-      done = co_await command(std::move(request), exchange, &quota, id, path.front() == "exec");
+      done = co_await race_for(
+          command(std::move(request), exchange, &quota, id, path.front() == "exec"),
+          quota.revoke_when_cancelled());
     } else {
       done = Error{Code::internal, "container not found (\"" + path[3] + "\")"};
     }
   }
-  if (!done && !exchange->responded()) exchange->respond(stream_error_response(done.error()));
+  if (done && !*done && !exchange->responded()) {
+    exchange->respond(stream_error_response(done->error()));
+  }
 }
 
 Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* exchange,
@@ -196,7 +201,7 @@ Task<Result<void>> NodeStreams::command(http::Request request, http::Exchange* e
   }
   SKIFF_CO_TRY(const Shares::Lease memory, quota->reserve(kSessionBytes));
   // Disable cancellation, because the streams' tasks must be joined. A server that stops ends the
-  // session by closing the connection.
+  // session through its quota.
   co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
   const bool websocket = http::is_websocket_request(request);
   auto accepting = websocket
