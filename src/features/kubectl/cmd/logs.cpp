@@ -87,14 +87,16 @@ Task<Result<void>> choose_container(Session* s, std::string pod) {
   if (!s->request.container.empty()) co_return Result<void>();
   const api::corev1::Pod object((*found)->root());
   const auto containers = object.spec().containers();
-  if (containers.size() < 2) co_return Result<void>();
+  std::vector<std::string> names;
+  for (const auto c : containers) names.push_back(c.name());
+  for (const auto c : object.spec().ephemeral_containers()) names.push_back(c.name() + " (ephem)");
+  for (const auto c : object.spec().init_containers()) names.push_back(c.name() + " (init)");
+  if (containers.empty() || names.size() < 2) co_return Result<void>();
   const std::string& annotated = object.annotations()["kubectl.kubernetes.io/default-container"];
   s->request.container = annotated.empty() ? containers[0].name() : annotated;
   if (!annotated.empty()) co_return Result<void>();
-  std::string names;
-  for (const auto c : containers) names += (names.empty() ? "" : ", ") + c.name();
   std::fprintf(stderr, "Defaulted container \"%s\" out of: %s\n", s->request.container.c_str(),
-               names.c_str());
+               join(names, ", ").c_str());
   co_return Result<void>();
 }
 
