@@ -10,6 +10,7 @@
 #include "skiff/api/views/apps.hpp"
 #include "skiff/api/views/core.hpp"
 #include "skiff/base/terminal.hpp"
+#include "skiff/base/text.hpp"
 #include "streams.hpp"
 
 namespace skiff::kubectl {
