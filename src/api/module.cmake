@@ -20,7 +20,7 @@ endforeach()
 file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/generated/api ${views_dir}/views ${views_dir}/editors)
 if(CMAKE_CROSSCOMPILING)
   # When cross-compiling, the schema compiler must be built for the host.
-  find_program(SKIFF_HOST_CXX NAMES c++ g++ REQUIRED)
+  find_program(SKIFF_HOST_CXX NAMES clang++-19 c++ REQUIRED)
   set(schema_compiler ${CMAKE_BINARY_DIR}/schema_compiler)
   list(TRANSFORM schema_compiler_sources PREPEND ${CMAKE_SOURCE_DIR}/)
   add_custom_command(OUTPUT ${schema_compiler}
@@ -28,7 +28,10 @@ if(CMAKE_CROSSCOMPILING)
     DEPENDS ${schema_compiler_sources} ${CMAKE_SOURCE_DIR}/src/api/tool/schema_compiler.hpp
     COMMENT "Building the schema compiler for this machine")
 else()
-  add_executable(skiff_schema_compiler ${schema_compiler_sources})
+  add_executable(skiff_schema_compiler)
+  skiff_add_unit(skiff_schema_compiler schema_compiler ${schema_compiler_sources})
+  target_include_directories(skiff_schema_compiler PRIVATE ${CMAKE_SOURCE_DIR})
+  target_compile_options(skiff_schema_compiler PRIVATE -O0)  # most of the build waits for it
   set(schema_compiler skiff_schema_compiler)
 endif()
 add_custom_command(OUTPUT ${schema_tables} ${views}
@@ -52,8 +55,9 @@ add_custom_command(OUTPUT ${time_zones}
   COMMENT "Compiling the time zones")
 target_sources(skiff_api PRIVATE ${time_zones})
 
-# RapidJSON parses about 10% faster with more inlining. The precompiled header is built for another optimization
-# level and cannot be used here.
-set_source_files_properties(src/api/codec/json_read.cpp PROPERTIES
-  COMPILE_OPTIONS $<$<CONFIG:Release>:-O3> SKIP_PRECOMPILE_HEADERS ON)
+# RapidJSON gains from more inlining.
+if(SKIFF_HOT_OPTIONS)
+  set_source_files_properties(${root}/codec/json_read.cpp PROPERTIES
+    COMPILE_OPTIONS "-mllvm=-inline-threshold=250;-mllvm=-inlinehint-threshold=325")
+endif()
 list(APPEND separate codec/json_read.cpp)

@@ -1,4 +1,4 @@
-// The one precompiled header: what nearly every file includes.
+// Precompiled: what nearly every file includes.
 #pragma once
 
 #include <string>
@@ -6,6 +6,12 @@
 // In C++20 mode libstdc++ instantiates std::string in every file that uses it. string.cpp does it
 // once.
 extern template class std::basic_string<char>;
+
+// libstdc++ 12's stable_sort calls a deprecated function in this header, which Clang reports.
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wdeprecated-declarations"
+#include <memory>
+#pragma GCC diagnostic pop
 
 #include <fmt/format.h>
 
@@ -24,7 +30,6 @@ extern template class std::basic_string<char>;
 #include <boost/asio/this_coro.hpp>
 #include <boost/asio/thread_pool.hpp>
 #include <boost/asio/use_awaitable.hpp>
-#include <boost/system/result.hpp>
 #include <charconv>
 #include <chrono>
 #include <coroutine>
@@ -36,7 +41,6 @@ extern template class std::basic_string<char>;
 #include <functional>
 #include <list>
 #include <map>
-#include <memory>
 #include <mutex>
 #include <optional>
 #include <set>

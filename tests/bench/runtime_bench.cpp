@@ -18,6 +18,7 @@
 #include "skiff/linux/cgroup.hpp"
 #include "skiff/runtime/runtime.hpp"
 #include "skiff/runtime/shim.hpp"
+#include "support/source_path.hpp"
 
 extern char** environ;  // NOLINT
 
@@ -27,7 +28,7 @@ using namespace skiff::runtime;
 
 namespace {
 
-constexpr const char* kBusybox = SKIFF_DEBIAN_ROOT "/usr/bin/busybox";
+const std::string kBusybox = test::source_path("build/tools/debian/usr/bin/busybox");
 
 struct Samples {
   std::vector<double> ms;
@@ -116,8 +117,8 @@ bool crun_once(Bench* b, int round) {
 
 Task<Result<void>> exec_once(Bench* b, std::string container) {
   auto begin = b->env.clock->now();
-  std::vector<std::string> command = {"/bin/busybox", "true"};
-  SKIFF_CO_TRY(auto r, co_await b->runtime->exec_sync(container, std::move(command), 10s));
+  SKIFF_CO_TRY(auto r, co_await b->runtime->exec_sync(
+                           container, std::vector<std::string>{"/bin/busybox", "true"}, 10s));
   if (r.exit_code != 0) co_return Error{Code::internal, "exec failed"};
   b->exec.add(b->env.clock->now() - begin);
   co_return Result<void>();
@@ -178,7 +179,7 @@ Task<int> run_benchmark(Bench* b) {
 
 int main(int argc, char** argv) {
   if (argc > 1 && std::strcmp(argv[1], "shim") == 0) return shim_main(argc - 1, argv + 1);
-  if (::geteuid() != 0 || ::access(kBusybox, X_OK) != 0) {
+  if (::geteuid() != 0 || ::access(kBusybox.c_str(), X_OK) != 0) {
     std::printf("left out: needs root and Debian's busybox-static\n");
     return 0;
   }

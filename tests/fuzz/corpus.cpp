@@ -8,11 +8,12 @@
 #include "fuzz.hpp"
 #include "memory_limit.hpp"
 #include "skiff/base/result.hpp"
+#include "support/source_path.hpp"
 
 namespace {
 
 std::string path_of(std::string_view directory, std::string_view target) {
-  return fmt::format("{}/{}/{}.txt", SKIFF_FUZZ_DIRECTORY, directory, target);
+  return fmt::format("{}/{}/{}.txt", skiff::test::source_path("tests/fuzz"), directory, target);
 }
 
 std::string decode_input(std::string_view line) {
@@ -38,14 +39,6 @@ std::vector<std::string> read_inputs(std::string_view directory, std::string_vie
     if (!line.starts_with('#')) inputs.push_back(decode_input(line));
   }
   return inputs;
-}
-
-void write_inputs(std::string_view directory, std::string_view target,
-                  const std::vector<std::string>& inputs) {
-  std::ofstream file(path_of(directory, target));
-  file << "# Written by ./dev fuzz.\n";
-  for (const std::string& input : inputs) file << encode_input(input) << '\n';
-  SKIFF_ASSERT(file.flush().good(), "the corpus is written");
 }
 
 std::string encode_input(std::string_view input) {

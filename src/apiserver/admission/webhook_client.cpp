@@ -14,7 +14,7 @@ using api::Value;
 using api::admissionregistrationv1::WebhookClientConfig;
 
 constexpr std::size_t kMaxResponse = 6 * 1024 * 1024;
-constexpr std::int64_t kHttps = 443;
+constexpr std::int64_t kDefaultWebhookPort = 443;
 
 }  // namespace
 
@@ -29,8 +29,8 @@ Result<WebhookClient::Address> WebhookClient::address_of(WebhookClientConfig con
   const auto service = config.service();
   const std::string host = service.name() + "." + service.namespace_() + ".svc";
   Address out;
-  out.origin =
-      "https://" + host + ":" + std::to_string(service.has_port() ? service.port() : kHttps);
+  out.origin = "https://" + host + ":" +
+               std::to_string(service.has_port() ? service.port() : kDefaultWebhookPort);
   out.target = webhook_path(service.path()) + query;
   out.server_name = host;
   const auto endpoint = endpoint_of(registry_, service);
@@ -76,8 +76,8 @@ Task<Result<Value>> WebhookClient::call(Value config, Value review, Duration tim
     if (to.server_name.empty()) http::allow_proxy(r);  // Services are reached directly
     return client->request(std::move(r));
   };
-  auto sending = send_to_webhook(env_.clock, to.origin, transport, std::move(request));
-  const auto response = co_await std::move(sending);
+  const auto response =
+      co_await send_to_webhook(env_.clock, to.origin, transport, std::move(request));
   const auto failed = [&](const std::string& reason) {
     return Error{Code::internal,
                  "failed to call webhook: Post \"" + to.origin + to.target + "\": " + reason};

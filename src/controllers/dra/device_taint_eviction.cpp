@@ -36,7 +36,7 @@ std::vector<std::string> pools_of(ResourceClaim claim) {
 }
 
 // The NoExecute taints by device. They point into `slice`.
-std::map<std::string_view, std::vector<DeviceTaint>> evicting_taints(ResourceSlice slice) {
+std::map<std::string_view, std::vector<DeviceTaint>> evicting_device_taints(ResourceSlice slice) {
   std::map<std::string_view, std::vector<DeviceTaint>> out;
   for (const resourcev1::Device device : slice.spec().devices()) {
     for (const DeviceTaint taint : device.taints()) {
@@ -88,7 +88,7 @@ class DeviceTaintEviction final : public LoopController {
 
   void watch(WorkQueue& queue) override {
     slices_.add_handler([this, &queue](const auto& previous, const auto& current) {
-      if (evicting_taints(*previous) == evicting_taints(*current)) return;
+      if (evicting_device_taints(*previous) == evicting_device_taints(*current)) return;
       const std::string key = pool_key(current ? *current : *previous);
       for (const auto& claim : claims_.by_index(kByPool, key)) enqueue_consumers(queue, *claim);
     });
@@ -236,8 +236,7 @@ Task<Result<Outcome>> DeviceTaintEviction::report_progress(NamespacedName key) {
 
 Task<Result<Outcome>> DeviceTaintEviction::reconcile(NamespacedName key) {
   if (key.ns.empty()) {
-    auto reporting = report_progress(key);
-    co_return co_await std::move(reporting);
+    co_return co_await report_progress(key);
   }
   Outcome outcome;
   const auto pod = pods_.get(key);

@@ -48,11 +48,10 @@ Task<void> TestHandler::watch(Exchange& exchange) {
 }
 
 Task<void> TestHandler::write_flood(Exchange& exchange) {
-  co_await exchange.start(Response::text(200, ""));
+  if (!co_await exchange.start(Response::text(200, ""))) co_return;
   const auto block = std::make_shared<const std::string>(256 * 1024, 'x');
   for (;;) {
-    Buffers part{Buffer(block)};
-    const Result<void> written = co_await exchange.write(std::move(part));
+    const Result<void> written = co_await exchange.write(Buffers{Buffer(block)});
     if (!written) {
       flood = written.error().message;
       co_return;
@@ -70,8 +69,7 @@ Task<void> TestHandler::echo_bytes(Exchange& exchange) {
   for (;;) {
     auto n = co_await (*stream)->read_some(bytes);
     if (!n || *n == 0) break;
-    Buffers out{Buffer(std::string(bytes, *n))};
-    const Result<void> written = co_await (*stream)->write(std::move(out));
+    const Result<void> written = co_await (*stream)->write(Buffers{Buffer(std::string(bytes, *n))});
     if (!written) break;
   }
   (*stream)->close();
@@ -106,19 +104,19 @@ Task<void> TestHandler::handle(Request request, Exchange& exchange) {
       pieces.push_back(Buffer::literal("item,"));
     exchange.respond(Response::make(200, "text/plain", std::move(pieces)));
   } else if (path == "/stream" || path == "/abort") {
-    co_await exchange.start(Response::text(200, "head\n"));
+    if (!co_await exchange.start(Response::text(200, "head\n"))) co_return;
     for (std::size_t i = 0; i < number(request, "n"); ++i) {
-      Buffers part{Buffer::literal("part "), Buffer(std::to_string(i) + "\n")};
-      co_await exchange.write(std::move(part));
+      if (!co_await exchange.write(
+              Buffers{Buffer::literal("part "), Buffer(std::to_string(i) + "\n")}))
+        co_return;
     }
     if (path == "/abort") exchange.abort();
   } else if (path == "/known") {
     Response head = Response::text(200, "");
     head.length = number(request, "n");
-    co_await exchange.start(std::move(head));
+    if (!co_await exchange.start(std::move(head))) co_return;
     for (std::size_t i = 0; i < number(request, "send"); ++i) {
-      Buffers part{Buffer::literal("x")};
-      co_await exchange.write(std::move(part));
+      if (!co_await exchange.write(Buffers{Buffer::literal("x")})) co_return;
     }
   } else if (path == "/read") {
     co_await count_body(request.body.size(), number(request, "most"), exchange);

@@ -10,6 +10,7 @@
 
 #include "fixture_shared.hpp"
 #include "skiff/base/log.hpp"
+#include "support/source_path.hpp"
 
 namespace skiff::store::testing::script_test {
 namespace {
@@ -121,12 +122,12 @@ class Script {
   void open(StoreOptions options) {
     options_ = options;
     auto log = std::make_unique<FakeLog>(control_);
-    servers_[1].store = std::move(*loop_.run(Store::open(loop_.env(), std::move(log), options)));
+    servers_[1].store = *loop_.run(Store::open(loop_.env(), std::move(log), options));
   }
   void open_shared(int number) {
     auto log = std::make_unique<SharedLog>(shared_, number);
     auto store = Store::open(loop_.env(), std::move(log), options_);
-    servers_[number].store = std::move(*loop_.run(std::move(store)));
+    servers_[number].store = *loop_.run(std::move(store));
   }
   void close(Server& server) {
     server.watches.clear();
@@ -411,7 +412,8 @@ void run_file(const std::filesystem::path& path) {
 
 TEST_CASE("scripted store scenarios") {
   std::vector<std::filesystem::path> files;
-  for (const auto& entry : std::filesystem::directory_iterator(SKIFF_TESTDATA)) {
+  for (const auto& entry :
+       std::filesystem::directory_iterator(test::source_path("tests/unit/store/testdata"))) {
     if (entry.path().extension() == ".txt") files.push_back(entry.path());
   }
   std::sort(files.begin(), files.end());
