@@ -72,7 +72,10 @@ def fill(architecture, target):
     (state / "packages").mkdir()
     subprocess.run(["apt-get", *options, "update"], check=True, stdout=subprocess.DEVNULL)
     subprocess.run(
-        ["apt-get", *options, "download", KERNEL_HEADERS, *wanted()], check=True, stdout=subprocess.DEVNULL, cwd=state / "packages"
+        ["apt-get", *options, "download", KERNEL_HEADERS, *wanted()],
+        check=True,
+        stdout=subprocess.DEVNULL,
+        cwd=state / "packages",
     )
     fresh.mkdir()
     # Merge /lib into /usr/lib. Files get the current time, so that dependent objects are rebuilt.
