@@ -17,7 +17,9 @@ jobs:
       matrix:
         command: [test --full --strict-skips, fuzz --seconds 300, sim 3600]
     runs-on: ubuntu-24.04
-    container: buildpack-deps:bookworm-scm
+    container:
+      image: buildpack-deps:bookworm-scm
+      options: --privileged --cgroupns host --init --volume /tmp  # as in test.yml
     steps:
     - uses: actions/checkout@v5
       with:
