@@ -213,7 +213,6 @@ def test_memory_suffices_while_the_budgets_for_sessions_and_connections_fill_up(
     stall_connections(server)
     leave_messages_unfinished(server)
     hold_proxied_upgrades(server)
-    server.kill()  # see the next test
 
 
 @pytest.mark.full
