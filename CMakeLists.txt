@@ -1,9 +1,18 @@
 cmake_minimum_required(VERSION 3.25)
+
+# Unless the user chose a compiler, prefer the one that builds releases. Otherwise CMake takes the system's default.
+if(NOT CMAKE_CXX_COMPILER AND NOT DEFINED ENV{CXX} AND NOT CMAKE_TOOLCHAIN_FILE)
+  find_program(clang clang++-19 NO_CACHE)
+  if(clang)
+    set(ENV{CXX} ${clang})
+  endif()
+endif()
 project(skiff VERSION 0.1.0 LANGUAGES C CXX)
+include(cmake/check_compiler.cmake)
 
 option(SKIFF_STATIC "Link one fully static, stripped executable" OFF)
-option(SKIFF_UNITY "Compile each source folder as one translation unit" ON)
-option(SKIFF_WERROR "Treat compiler warnings as errors, if the compiler is GCC 12" OFF)
+set(SKIFF_UNITY module CACHE STRING "What is compiled as one translation unit: module, folder or OFF")
+option(SKIFF_WERROR "Treat compiler warnings as errors" OFF)
 option(SKIFF_TESTS "Build tests and benchmarks" ON)
 
 if(NOT CMAKE_BUILD_TYPE)
@@ -17,6 +26,7 @@ set(CMAKE_CXX_SCAN_FOR_MODULES OFF)
 
 include(cmake/dependencies.cmake)
 include(cmake/sanitizers.cmake)
+include(cmake/caching.cmake)
 include(cmake/modules.cmake)
 
 # Each module and the modules it may depend on, lowest first (docs/ARCHITECTURE.md).
@@ -36,11 +46,11 @@ skiff_module(feature     COLD MODULES client)
 skiff_module(registry    MODULES store client wellknown)
 skiff_module(apiserver   MODULES registry http pki)
 skiff_module(scheduler   MODULES client wellknown)
-skiff_module(controllers MODULES client linux pki wellknown)
+skiff_module(controllers COLD MODULES client linux pki wellknown)
 skiff_module(runtime     COLD MODULES api linux http grpc LIBS skiff::archive skiff::tls skiff::re2 skiff::xxhash)
 skiff_module(network     COLD MODULES client linux wellknown)
 skiff_module(kubelet     COLD MODULES client runtime network http grpc pki wellknown)
-skiff_module(proxy       MODULES client linux wellknown)
+skiff_module(proxy       COLD MODULES client linux wellknown)
 skiff_module(dns         MODULES client linux wellknown)
 skiff_module(cli         COLD MODULES client linux pki)
 skiff_module(process     COLD MODULES apiserver scheduler cli feature)
@@ -50,18 +60,11 @@ skiff_module(server      COLD MODULES agent)
 skiff_module(commands    COLD MODULES server)
 skiff_add_features()
 
-if(SKIFF_SANITIZER STREQUAL "address")
-  skiff_fuzzer_coverage(BLOCKS linux pki api s3 registry apiserver scheduler ingress controllers runtime network kubelet kubectl
-                               history backup
-                               cli process membership server
-                        COMPARISONS http store raft etcd dns)
-endif()
-
 add_executable(skiff src/cmd/main.cpp)
 # The linker keeps the first instantiation of a template, so the -O2 modules are linked first.
 get_property(hot_libraries GLOBAL PROPERTY SKIFF_HOT_LIBRARIES)
 target_link_libraries(skiff PRIVATE ${hot_libraries} skiff_commands ${SKIFF_FEATURE_LIBRARIES})
-target_precompile_headers(skiff REUSE_FROM skiff_base)
+skiff_use_pch(skiff)
 if(SKIFF_STATIC)
   include(cmake/shim.cmake)
   target_sources(skiff PRIVATE cmake/no_host_libraries.c)

@@ -15,9 +15,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        command: [fuzz --seconds 300, sim 3600]
+        command: [test --full --strict-skips, fuzz --seconds 300, sim 3600]
     runs-on: ubuntu-24.04
-    container: buildpack-deps:bookworm-scm
+    container:
+      image: buildpack-deps:bookworm-scm
+      options: --privileged --cgroupns host --init --volume /tmp  # as in test.yml
     steps:
     - uses: actions/checkout@v5
       with:
@@ -27,5 +29,5 @@ jobs:
       uses: actions/upload-artifact@v4
       with:
         name: fuzzing-${{ strategy.job-index }}
-        path: build-asan/fuzz
+        path: build-fuzz/fuzz
         if-no-files-found: ignore

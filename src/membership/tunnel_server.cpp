@@ -129,8 +129,7 @@ Task<void> TunnelServer::monitor(std::string name, std::shared_ptr<TunneledNode>
   for (Backoff backoff(kMinProbeInterval, kMaxProbeInterval);;) {
     co_await env_.clock->sleep_for(backoff.next());
     tunneled->peer = preferred_source(name, tunneled->peer);
-    auto probe = reachable(name, tunneled->peer);
-    const bool direct = co_await std::move(probe);
+    const bool direct = co_await reachable(name, tunneled->peer);
     const bool was_direct = std::exchange(tunneled->direct, direct);
     if (tunneled->idle_connections.empty()) {
       if (env_.clock->now() >= tunneled->last_active + kNextConnectionTimeout) break;
@@ -183,13 +182,11 @@ Task<void> TunnelServer::handle(http::Request request, http::Exchange& exchange)
   tunneled->changed.notify_all();
   const ScopeExit unregister([&] { tunneled->idle_connections.remove(&idle); });
   // The node sends nothing unsolicited, so a completed read means that it disconnected.
-  auto wait_for_close = [](http::ByteStream* bytes) -> Task<void> { co_await bytes->read(); };
+  auto wait_for_close = [](http::ByteStream* bytes) -> Task<void> { (void)co_await bytes->read(); };
   auto taken = [](IdleConnection* s, TunneledNode* at) -> Task<void> {
     while (!s->client && !at->removed) co_await s->taken.wait();
   };
-  auto closing = wait_for_close(*stream);
-  auto taking = taken(&idle, tunneled.get());
-  co_await race(std::move(closing), std::move(taking));
+  co_await race(wait_for_close(*stream), taken(&idle, tunneled.get()));
   if (!idle.client) co_return;
   http::Buffers destination;
   destination.emplace_back(idle.client->listener->target + "\n");
@@ -253,9 +250,7 @@ Task<void> TunnelServer::remove_when_unused(std::shared_ptr<Listener> listener) 
   for (;;) {
     while (listener->connections > 0) co_await listener->changed.wait();
     if (listener->expected == 0 || env_.clock->now() >= listener->expected_until) break;
-    auto connected = all_connected(listener.get());
-    auto timeout = env_.clock->sleep_until(listener->expected_until);
-    co_await race(std::move(connected), std::move(timeout));
+    co_await race(all_connected(listener.get()), env_.clock->sleep_until(listener->expected_until));
   }
   listeners_.erase({listener->node, listener->target});
 }
@@ -275,9 +270,7 @@ Task<void> TunnelServer::assign_idle_connection(std::unique_ptr<Connection> conn
       log::warn("membership", "no tunnel connection is available for the node", {{"node", node}});
       co_return;
     }
-    auto available = wait_for_idle(tunneled.get());
-    auto timeout = env_.clock->sleep_until(deadline);
-    co_await race(std::move(available), std::move(timeout));
+    co_await race(wait_for_idle(tunneled.get()), env_.clock->sleep_until(deadline));
   }
   IdleConnection* idle = tunneled->idle_connections.front();
   tunneled->idle_connections.pop_front();

@@ -8,6 +8,7 @@
 #include "file.hpp"
 #include "sign.hpp"
 #include "skiff/base/backoff.hpp"
+#include "skiff/base/log.hpp"
 #include "skiff/http/proxy.hpp"
 #include "skiff/pki/keys.hpp"
 #include "xml.hpp"
@@ -235,7 +236,10 @@ Task<Result<void>> Bucket::put_parts(std::string key, std::string file, std::uin
   }
   end.method = http::Method::delete_;
   // Uploaded parts are billed until the multipart upload is aborted.
-  co_await perform(std::move(end));
+  if (const auto aborted = co_await perform(std::move(end)); !aborted) {
+    log::warn("s3", "failed to abort a multipart upload",
+              {{"key", key}, {"error", aborted.error()}});
+  }
   co_return error;
 }
 
@@ -315,16 +319,14 @@ Task<Result<bool>> Bucket::store(http::ResponseStream* stream, std::string file,
                                  std::uint64_t* received) {
   File out;
   const std::uint64_t from = *received;
-  const std::function<Result<void>()> open = [&] { return out.resume(file, from); };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(open));
+  SKIFF_CO_CHECK(co_await env_.blocking->run([&] { return out.resume(file, from); }));
   std::string buffer;
   const std::function<Result<void>()> write = [&] { return out.append(buffer); };
   bool ended = false;
   while (!ended) {
     buffer.clear();
     while (buffer.size() < kMebibyte && !ended) {
-      auto reading = stream->read();
-      auto part = co_await with_timeout(*env_.clock, kIdleTimeout, "reading", std::move(reading));
+      auto part = co_await with_timeout(*env_.clock, kIdleTimeout, "reading", stream->read());
       if (!part) {
         SKIFF_CO_CHECK(co_await env_.blocking->run(write));
         *received += buffer.size();
@@ -336,8 +338,7 @@ Task<Result<bool>> Bucket::store(http::ResponseStream* stream, std::string file,
     SKIFF_CO_CHECK(co_await env_.blocking->run(write));
     *received += buffer.size();
   }
-  const std::function<Result<void>()> sync = [&] { return out.sync(); };
-  SKIFF_CO_CHECK(co_await env_.blocking->run(sync));
+  SKIFF_CO_CHECK(co_await env_.blocking->run([&] { return out.sync(); }));
   co_return true;
 }
 

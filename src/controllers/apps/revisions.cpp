@@ -8,7 +8,7 @@ namespace skiff::controllers {
 namespace {
 
 constexpr int kNameAttempts = 10;
-constexpr std::size_t kMaxPrefixLength = 223;  // revision name prefix limit, as upstream
+constexpr std::size_t kMaxRevisionPrefix = 223;  // revision name prefix limit, as upstream
 
 Value sorted_members(const Value& value) {
   if (value.is_array()) {
@@ -87,7 +87,7 @@ Document<appsv1::ControllerRevision> new_revision(Owner owner, std::string_view 
   const std::string hash = template_hash(data, collisions);
   Document<appsv1::ControllerRevision> revision;
   const auto metadata = revision.edit().metadata();
-  metadata.set_name(owner.name().substr(0, kMaxPrefixLength) + "-" + hash)
+  metadata.set_name(owner.name().substr(0, kMaxRevisionPrefix) + "-" + hash)
       .set_namespace(owner.ns())
       .set_labels(owner.spec().template_().metadata().labels());
   metadata.labels().set(hash_label, hash);
@@ -129,8 +129,7 @@ Task<Result<History>> Revisions<Owner>::sync(Ptr<Owner> owner, Outcome* outcome)
   if (plan.revision) {
     Document next(*plan.revision);
     next.edit().set_revision(plan.number);
-    auto request = revisions_.resource().uncached().update(std::move(next));
-    SKIFF_CO_TRY(history.update, co_await std::move(request));
+    SKIFF_CO_TRY(history.update, co_await revisions_.resource().uncached().update(std::move(next)));
     std::erase(history.all, plan.revision);
   } else {
     SKIFF_CO_TRY(history.update, co_await create(owner, plan.number, &history.collisions));

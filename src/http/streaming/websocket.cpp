@@ -11,6 +11,14 @@ namespace skiff::http {
 namespace beast = boost::beast;
 namespace ws = boost::beast::websocket;
 
+void WebSocketLower::spawn(const Executor& executor, Task<Transferred> task,
+                           asio::cancellation_slot slot, std::function<void(Transferred)> done) {
+  auto finish = [done = std::move(done)](const std::exception_ptr& error, Transferred result) {
+    done(error ? Transferred{asio::error::operation_aborted, 0} : result);
+  };
+  asio::co_spawn(executor, std::move(task), asio::bind_cancellation_slot(slot, std::move(finish)));
+}
+
 Task<WebSocketLower::Transferred> WebSocketLower::read(std::span<char> into) {
   if (bytes_ == nullptr || into.empty()) co_return Transferred{};
   Transferred result;
@@ -31,8 +39,7 @@ Task<WebSocketLower::Transferred> WebSocketLower::read(std::span<char> into) {
 }
 
 Task<Result<void>> WebSocketLower::send_handshake() {
-  auto sending = client->upgrade(std::move(client->request));
-  SKIFF_CO_TRY(const auto response, co_await std::move(sending));
+  SKIFF_CO_TRY(const auto response, co_await client->upgrade(std::move(client->request)));
   client->response = "HTTP/1.1 101 Switching Protocols\r\n";
   for (const Headers::Field& f : response->headers()) {
     client->response.append(f.name).append(": ").append(f.value).append("\r\n");
@@ -184,8 +191,7 @@ Task<void> WebSocket::close() {
     co_await stream->async_close(ws::close_code::normal,
                                  asio::redirect_error(asio::use_awaitable, ignored));
   };
-  auto closing = send_close(&impl_->stream);
-  co_await race(std::move(closing), impl_->env.clock->sleep_for(kCloseTimeout));
+  co_await race(send_close(&impl_->stream), impl_->env.clock->sleep_for(kCloseTimeout));
 }
 
 namespace {

@@ -22,7 +22,7 @@ Result<std::string> read_chunk(int fd, off_t from) {
   return chunk;
 }
 
-http::Response json(const api::Value& value) {
+http::Response image_response(const api::Value& value) {
   http::Buffers body;
   body.emplace_back(api::to_json(value));
   return http::Response::make(200, "application/json", std::move(body));
@@ -36,7 +36,7 @@ http::Response to_response(const std::vector<runtime::PullProgress>& pulls) {
     item.set("total", static_cast<std::int64_t>(pull.total));
     items.push_back(std::move(item));
   }
-  return json(api::Value::object({{"items", std::move(items)}}));
+  return image_response(api::Value::object({{"items", std::move(items)}}));
 }
 
 http::Response to_response(const Result<std::vector<runtime::Image>>& images) {
@@ -49,7 +49,7 @@ http::Response to_response(const Result<std::vector<runtime::Image>>& images) {
   for (const runtime::Image& image : *images) items.push_back(runtime::to_value(image));
   api::Value list = api::Value::object();
   list.set("items", std::move(items));
-  return json(list);
+  return image_response(list);
 }
 
 }  // namespace
@@ -68,8 +68,8 @@ Task<void> send_layer(BlockingPool* blocking, runtime::ImageService* images, htt
                               names.substr(std::min(slash + 1, names.size()))};
   runtime::ImageStore* store = images->store();
   if (store == nullptr) co_return exchange->respond(http::Response::text(404, "no such layer\n"));
-  auto opening = store->open_compressed(std::move(layer), std::string(request.query.get("image")));
-  const auto opened = co_await std::move(opening);
+  const auto opened =
+      co_await store->open_compressed(std::move(layer), std::string(request.query.get("image")));
   if (!opened) {
     exchange->respond(http::Response::text(404, opened.error().message + "\n"));
     co_return;
@@ -81,8 +81,7 @@ Task<void> send_layer(BlockingPool* blocking, runtime::ImageService* images, htt
   http::Response head = http::Response::make(from == 0 ? 200 : 206, "application/octet-stream", {});
   if (!co_await exchange->start(std::move(head))) co_return;
   for (;;) {
-    auto read = [fd = file.get(), from] { return read_chunk(fd, from); };
-    auto chunk = co_await blocking->run(std::move(read));
+    auto chunk = co_await blocking->run([fd = file.get(), from] { return read_chunk(fd, from); });
     if (!chunk) {
       exchange->abort();
       co_return;

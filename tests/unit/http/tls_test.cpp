@@ -48,7 +48,7 @@ Task<Handshake> request_over_tls(Env env, const TlsContext* context, std::uint16
   Scratch scratch;
   Stream stream(env.executor, *start_connect(resolve("127.0.0.1", port)->front()), scratch);
   const WallTime now = env.clock->wall() + std::chrono::floor<std::chrono::seconds>(ahead);
-  SslPtr session = std::move(*context->client_session(now, "127.0.0.1", port));
+  SslPtr session = *context->client_session(now, "127.0.0.1", port);
   SSL* const ssl = session.get();
   if (groups != nullptr) SSL_set1_groups_list(ssl, groups);
   stream.set_tls(std::move(session));
@@ -399,8 +399,8 @@ TEST_CASE("a client reaches servers that fail the handshake when given their own
   Client client(loop.env, options);
   auto requests = [&]() -> Task<void> {
     for (int i = 0; i < 4; ++i) {
-      auto request = client.request(get(url_of(acceptor.local_endpoint(), "/", true)));
-      const Result<ClientResponse> response = co_await std::move(request);
+      const Result<ClientResponse> response =
+          co_await client.request(get(url_of(acceptor.local_endpoint(), "/", true)));
       CHECK((response ? "" : response.error().message) == "");
     }
   };

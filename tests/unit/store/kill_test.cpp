@@ -39,8 +39,8 @@ void report(int pipe, Ack ack) {
 
 Task<void> write_and_report(Store* store, int writer, int count, int pipe) {
   for (;; ++count) {
-    auto batch = ops(put(key_of(writer, count), value_of(writer, count)));
-    const auto results = co_await store->commit(std::move(batch));
+    const auto results =
+        co_await store->commit(ops(put(key_of(writer, count), value_of(writer, count))));
     if (!results[0]) std::_Exit(3);
     report(pipe, {writer, count, (*results[0])->modified});
   }
@@ -90,7 +90,7 @@ int check(const std::string& path, const std::map<int, Ack>& newest) {
   loop.threads = true;
   auto log = open_sqlite_log(loop.env(), {.path = path});
   REQUIRE(log.has_value());
-  auto store = std::move(*loop.run(Store::open(loop.env(), std::move(*log), StoreOptions{})));
+  auto store = *loop.run(Store::open(loop.env(), std::move(*log), StoreOptions{}));
   int highest = 0;
   for (const auto& [writer, ack] : newest) {
     CHECK(store->revision() >= ack.revision);

@@ -31,8 +31,7 @@ class World {
       : random_(seed), shared_(std::make_shared<SharedState>(loop_.executor())) {
     for (int n = 1; n <= kServers; ++n) {
       auto log = std::make_unique<SharedLog>(shared_, n);
-      stores_.push_back(
-          std::move(*loop_.run(Store::open(loop_.env(), std::move(log), StoreOptions{}))));
+      stores_.push_back(*loop_.run(Store::open(loop_.env(), std::move(log), StoreOptions{})));
       readers_.emplace_back(committed_, n);
     }
   }
@@ -150,8 +149,7 @@ class World {
   }
   Task<void> write_one(Store* store, Op op, std::size_t number) {
     const std::string key = op.key;
-    auto batch = ops(std::move(op));
-    const auto committed = (co_await store->commit(std::move(batch)))[0];
+    const auto committed = (co_await store->commit(ops(std::move(op))))[0];
     Operation& o = operations_[number];
     if (!committed && committed.error().code == Code::unavailable) {
       if (committed.error().message.find("nothing was") != std::string::npos) absent_.push_back(o);
@@ -175,7 +173,7 @@ class World {
       const auto page = store.range(Range::prefix("/")).value();
       for (const auto& item : page.items) seen[item->key] = item->modified;
       check_no_error(reader.checker.listed(page.revision, seen));
-      reader.watch = std::move(*store.watch({.range = Range::prefix("/"), .after = page.revision}));
+      reader.watch = *store.watch({.range = Range::prefix("/"), .after = page.revision});
     }
     const auto events = reader.watch->poll();
     if (!events) {
