@@ -171,7 +171,7 @@ struct Parts {
   Suffix suffix;
 };
 
-Result<Parts> split(std::string_view text) {
+Result<Parts> split_quantity(std::string_view text) {
   Parts parts;
   if (!text.empty() && (text[0] == '-' || text[0] == '+')) {
     parts.negative = text[0] == '-';
@@ -224,7 +224,7 @@ bool keeps_spelling(const Parts& p) {
 }  // namespace
 
 Result<Quantity> Quantity::parse(std::string_view text) {
-  SKIFF_TRY(const Parts parts, split(text));
+  SKIFF_TRY(const Parts parts, split_quantity(text));
   Digits digits;
   digits.add(parts.integer_digits);
   digits.add(parts.fraction_digits);
@@ -246,7 +246,7 @@ Result<Quantity> Quantity::parse(std::string_view text) {
 }
 
 Result<std::string> Quantity::canonicalize(std::string_view text) {
-  SKIFF_TRY(const Parts parts, split(text));
+  SKIFF_TRY(const Parts parts, split_quantity(text));
   SKIFF_TRY(const Quantity q, parse(text));
   if (keeps_spelling(parts)) return std::string(text);
   return q.to_string();

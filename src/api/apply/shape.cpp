@@ -42,7 +42,7 @@ Kind kind_of_schema(const Value& schema) {
   return format.empty() || format == "byte" ? Kind::string : Kind::time;
 }
 
-bool preserves_unknown_fields(const Value& schema) {
+bool keeps_unknown_fields(const Value& schema) {
   return schema["x-kubernetes-preserve-unknown-fields"].as_bool();
 }
 
@@ -97,7 +97,7 @@ bool Shape::allows(std::string_view name) const {
   if (kind != Kind::object || is_struct_field(name)) return true;
   if (!schema) return false;
   const Value& others = (*schema)["additionalProperties"];
-  if (preserves_unknown_fields(*schema) || others.is_object() || others.as_bool()) return true;
+  if (keeps_unknown_fields(*schema) || others.is_object() || others.as_bool()) return true;
   // An object without declared properties is free-form.
   return others.is_null() && (*schema)["properties"].empty();
 }

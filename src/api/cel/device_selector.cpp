@@ -10,9 +10,8 @@ namespace skiff::api {
 namespace {
 
 using cel::Data;
-using cel::Type;
 using cel::TypePtr;
-using TypeKind = Type::Kind;
+using TypeKind = cel::Type::Kind;
 
 constexpr const char* kVariable = "device";
 // Limits of the API: characters of names and values, entries of a device.
@@ -23,7 +22,7 @@ constexpr std::uint64_t kMaxEntries = 32;
 constexpr std::uint64_t kMaxCost = 1'000'000;
 
 TypePtr sized(TypeKind kind, std::uint64_t max_size, std::vector<TypePtr> inner = {}) {
-  auto out = std::make_shared<Type>();
+  auto out = std::make_shared<cel::Type>();
   out->kind = kind;
   out->max_size = max_size;
   out->inner = std::move(inner);
@@ -39,10 +38,10 @@ TypePtr by_domain(const TypePtr& value) {
 
 const cel::Variables& variables() {
   static const cel::Variables all = [] {
-    auto quantity = std::make_shared<Type>();
+    auto quantity = std::make_shared<cel::Type>();
     quantity->kind = TypeKind::object;
     quantity->name = "kubernetes.Quantity";
-    auto device = std::make_shared<Type>();
+    auto device = std::make_shared<cel::Type>();
     device->kind = TypeKind::object;
     device->name = "kubernetes.DRADevice";
     device->fields = {{"driver", sized(TypeKind::string, kMaxDomainLength)},

@@ -13,7 +13,6 @@ namespace {
 
 using apiextensionsv1::JSONSchemaProps;
 using apiextensionsv1::ValidationRule;
-using cel::Type;
 using cel::TypePtr;
 
 constexpr std::uint64_t kRuleLimit = 10'000'000;     // total cost of one rule
@@ -127,7 +126,7 @@ class RuleChecker {
     if (!checked) {
       return errors_.invalid(path, rule.json(), "compilation failed: " + checked.error().message);
     }
-    if (checked->type->kind != Type::Kind::boolean) {
+    if (checked->type->kind != cel::Type::Kind::boolean) {
       return errors_.invalid(path, rule.json(), "cel expression must evaluate to a bool");
     }
     const std::uint64_t cost = product(checked->max_cost, cardinality);
@@ -146,7 +145,7 @@ class RuleChecker {
       return errors_.invalid(path, rule.json(),
                              "messageExpression compilation failed: " + checked.error().message);
     }
-    if (checked->type->kind != Type::Kind::string) {
+    if (checked->type->kind != cel::Type::Kind::string) {
       return errors_.invalid(path, rule.json(), "messageExpression must evaluate to a string");
     }
     if (checked->max_cost > kRuleLimit) {

@@ -58,6 +58,7 @@ constexpr std::string_view kValueRule =
 
 bool is_lower(char c) noexcept { return c >= 'a' && c <= 'z'; }
 bool is_upper(char c) noexcept { return c >= 'A' && c <= 'Z'; }
+bool is_lower_alnum(char c) noexcept { return is_lower(c) || is_digit(c); }
 bool is_alnum(char c) noexcept { return is_lower_alnum(c) || is_upper(c); }
 
 template <class F>

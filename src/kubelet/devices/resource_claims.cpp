@@ -67,7 +67,8 @@ std::set<std::string> drivers_of(resourcev1::ResourceClaim claim) {
 }
 
 // The requests that the container uses, by claim name; "" for all requests of a claim.
-std::multimap<std::string, std::string> requests_of(corev1::Pod pod, corev1::Container container) {
+std::multimap<std::string, std::string> claim_requests(corev1::Pod pod,
+                                                       corev1::Container container) {
   std::multimap<std::string, std::string> out;
   for (const corev1::ResourceClaim reference : container.resources().claims()) {
     if (const auto name = claim_name(pod, reference)) out.emplace(*name, reference.request());
@@ -269,7 +270,7 @@ DraManager::prepared_devices(corev1::Pod pod, const std::string& claim,
 std::map<std::string, std::vector<DraManager::AssignedDevice>> DraManager::assigned(
     corev1::Pod pod, corev1::Container container) const {
   std::map<std::string, std::vector<AssignedDevice>> out;
-  for (const auto& [claim, request] : requests_of(pod, container)) {
+  for (const auto& [claim, request] : claim_requests(pod, container)) {
     const auto devices = prepared_devices(pod, claim, request);
     if (!devices) continue;
     for (const auto& [driver, device] : *devices) {
@@ -281,7 +282,7 @@ std::map<std::string, std::vector<DraManager::AssignedDevice>> DraManager::assig
 
 Task<Result<DeviceEdits>> DraManager::edits(PodPtr pod, std::string container) {
   DeviceEdits out;
-  const auto requests = requests_of(*pod, find_container(*pod, container));
+  const auto requests = claim_requests(*pod, find_container(*pod, container));
   std::vector<std::string> names;  // unique CDI device names
   for (const auto& [name, request] : requests) {
     const auto devices = prepared_devices(*pod, name, request);

@@ -175,6 +175,10 @@ std::vector<Endpoint> endpoints_of(const ServicePort& port, const SlicePorts& sl
 
 namespace {
 
+bool contains(const std::vector<std::string>& names, const std::string& name) {
+  return !name.empty() && std::find(names.begin(), names.end(), name) != names.end();
+}
+
 // Hints apply only if every ready endpoint has them and one is for this node or zone. Otherwise
 // they are probably being updated.
 bool hints_apply(const std::vector<const Endpoint*>& ready,

@@ -13,6 +13,7 @@ constexpr std::size_t kMaxName = 255;
 
 bool is_lower(char c) { return c >= 'a' && c <= 'z'; }
 bool is_upper(char c) { return c >= 'A' && c <= 'Z'; }
+bool is_word_char(char c) { return is_lower(c) || is_upper(c) || is_digit(c) || c == '_'; }
 
 // Runs of [a-z0-9] joined by one of ".", "_", "__" or any number of "-".
 bool is_path_component(std::string_view s) {

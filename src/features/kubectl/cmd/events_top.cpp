@@ -97,7 +97,7 @@ Task<Result<int>> top_nodes(Session* s, std::string name) {
   const client::ListOptions all;
   SKIFF_CO_TRY(const auto nodes, co_await s->client.list(client::resources::kNodes, all));
   std::vector<ResourceUsage> usages;
-  for (const Value& item : items_of<metricsv1beta1::NodeMetricsList>(metrics)) {
+  for (const Value& item : response_items<metricsv1beta1::NodeMetricsList>(metrics)) {
     const metricsv1beta1::NodeMetrics node(item);
     usages.push_back({{node.name()},
                       usage_quantity(node.usage(), "cpu"),
@@ -132,7 +132,7 @@ Task<Result<int>> top_pods(Session* s, std::string name) {
   SKIFF_CO_TRY(const Value metrics, co_await fetch_metrics(s, path));
   const bool containers = s->request.options.enabled("containers");
   std::vector<ResourceUsage> usages;
-  for (const Value& item : items_of<metricsv1beta1::PodMetricsList>(metrics)) {
+  for (const Value& item : response_items<metricsv1beta1::PodMetricsList>(metrics)) {
     const metricsv1beta1::PodMetrics m(item);
     ResourceUsage pod;
     if (s->request.all_namespaces) pod.names.push_back(m.ns());
