@@ -48,15 +48,16 @@ TEST_CASE("scripted controller scenarios") {
   std::ranges::sort(scripts);
   REQUIRE_FALSE(scripts.empty());
   for (const auto& path : scripts) {
-    INFO(path.filename().string());
-    const std::string text = read(path);
-    const std::string printed = skiff::test::run_script(text);
-    if (std::getenv("SKIFF_REWRITE") != nullptr) {
-      std::ofstream(path) << printed;
-      continue;
+    DYNAMIC_SECTION(path.stem().string()) {
+      const std::string text = read(path);
+      const std::string printed = skiff::test::run_script(text);
+      if (std::getenv("SKIFF_REWRITE") != nullptr) {
+        std::ofstream(path) << printed;
+        continue;
+      }
+      INFO(first_difference(text, printed));
+      CHECK(text == printed);
     }
-    INFO(first_difference(text, printed));
-    CHECK(text == printed);
   }
 }
 
