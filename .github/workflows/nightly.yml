@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        command: [fuzz --seconds 300, sim 3600]
+        command: [fuzz --seconds 300, sim 3600, build release benchmarks]
     runs-on: ubuntu-24.04
     container: buildpack-deps:bookworm-scm
     steps:
