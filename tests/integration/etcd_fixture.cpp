@@ -16,7 +16,7 @@
 namespace skiff::etcd::test {
 namespace {
 
-const std::string kEtcd = test::source_path("build/tools/debian/usr/bin/etcd");
+const std::string kEtcd = skiff::test::source_path("build/tools/debian/usr/bin/etcd");
 
 std::uint16_t free_port() {
   const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);

@@ -30,7 +30,7 @@ std::string line(api::Value result) {
 }  // namespace
 
 FakeEtcd::FakeEtcd(Loop& loop)
-    : loop_(loop), server_(loop.env, *this, server_options()), changed_(loop.env.executor) {
+    : server_(loop.env, *this, server_options()), changed_(loop.env.executor) {
   REQUIRE(server_.listen().has_value());
 }
 

@@ -66,7 +66,6 @@ class FakeEtcd final : public http::Handler {
   Task<void> watch(api::Value request, http::Exchange& exchange);
   static http::Response answer(int status, std::string text);
 
-  Loop& loop_;
   http::Server server_;
   std::map<std::string, Entry> entries_;
   std::vector<Event> events_;

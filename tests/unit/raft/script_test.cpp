@@ -195,7 +195,7 @@ std::string replayed(const std::filesystem::path& path) {
 
 TEST_CASE("scripted Raft scenarios", "[raft][script]") {
   for (const auto& file :
-       std::filesystem::directory_iterator(test::source_path("tests/unit/raft/testdata"))) {
+       std::filesystem::directory_iterator(skiff::test::source_path("tests/unit/raft/testdata"))) {
     if (file.path().extension() != ".txt") continue;
     DYNAMIC_SECTION(file.path().filename().string()) {
       std::ifstream in(file.path());
