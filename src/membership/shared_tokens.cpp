@@ -195,7 +195,13 @@ Task<Result<void>> rotate_shared_token(Env env, client::Client* client, JoinRole
                                        std::string secret) {
   const client::Ref ref = shared_token_ref(role);
   SKIFF_CO_TRY(const api::ObjectPtr current, co_await get_if_present(client, ref));
-  SKIFF_CO_CHECK(co_await write_shared_token(env, client, role, secret, current));
+  const Result<void> written = co_await write_shared_token(env, client, role, secret, current);
+  if (!written) {
+    if (written.error().code != Code::already_exists) co_return written;
+    // A server stores its first token after it has become ready.
+    SKIFF_CO_TRY(const api::ObjectPtr first, co_await client->get(ref));
+    SKIFF_CO_CHECK(co_await write_shared_token(env, client, role, secret, first));
+  }
   co_return co_await record_shared_token(client, role);
 }
 

@@ -11,6 +11,7 @@ import pytest
 
 from clusters import NO_NODE, Cluster, join_at, move_out_as_advised, new_token, wait_for_kubelet, wait_for_status
 from common import ROOT, SKIFF, run, wait_for
+from extensions import admission_rule, admission_webhook, webhook_configuration
 from manifests import manifest
 from nodes import Agent
 
@@ -32,7 +33,6 @@ def cluster(datastore):
     flags = ["--raft-election-timeout", "1s"] if datastore == "raft" else []
     a, b, c = cluster = Cluster("--disable", "kubelet,network,proxy,dns,ingress", *flags, datastore=datastore)
     a.start(*first_flags(cluster))
-    wait_for_agent_secret(a)
     a.api.create(*(manifest("Secret", name, data=data) for name, data in DATA.items()))
     for server in b, c:
         server.begin(*join_at(a, OLD))
@@ -47,11 +47,6 @@ def spare(cluster):
 
 def first_flags(cluster):
     return ["--token", OLD, "--agent-token", OLD_AGENT, *([] if cluster.etcd else ["--cluster-init"])]
-
-
-def wait_for_agent_secret(server):
-    """The server stores it after it has become ready."""
-    server.api.wait("secret", "bootstrap-token-agents", namespace="kube-system")
 
 
 def wait_for_servers(cluster):
@@ -179,9 +174,22 @@ def test_join_secrets_are_rotated_and_revoked(cluster, spare):
 def test_rotated_secret_admits_nobody():
     a, agent = Cluster(*NO_NODE, servers="a", agents="b")
     a.start("--agent-token", OLD_AGENT)
-    wait_for_agent_secret(a)
     a.skiff("token", "rotate", "--agent")
     expect_refusal(agent, a, OLD_AGENT)
+
+
+def test_rotation_replaces_a_first_secret_that_is_stored_meanwhile(api_server):
+    def store_first(path, request):
+        if not request["dryRun"] and pending:
+            api_server.skiff("token", "rotate", "--agent", "--new-token", pending.pop())
+        return {}
+
+    api, hook, pending = api_server.api, admission_webhook(store_first), [OLD_AGENT]
+    rule = admission_rule("secrets")
+    api.create(webhook_configuration("Mutating", "first", hook.client_config("/"), rule, timeoutSeconds=30))
+    wait_for("the webhook", lambda: api.create(manifest("Secret", "probe"), dryRun="All") and hook.requests)
+    secret = api_server.skiff("token", "rotate", "--agent").stdout.strip()
+    assert not pending and stored_token(api_server, "agents", "skiff-secret") == secret
 
 
 def test_finalizer_does_not_keep_a_token_valid():
