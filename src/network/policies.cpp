@@ -107,11 +107,16 @@ struct PolicyController::State {
   std::optional<nft::Check> due_check;
   // Addresses of local pods, by local_key(). These are always current, unlike the pod status.
   std::map<NamespacedName, std::vector<IpAddress>> addresses;
-  bool active = false;  // the table exists, and all pods are watched
+  bool active = false;                            // a policy has existed, so the table is needed
+  std::vector<client::Informer*> late_informers;  // namespaces and nodes
+  bool watching_pods = false;                     // watch_pods() runs
+  bool pods_current = false;  // all pods were listed since the last time without policies
   bool dirty = true, rebuild = true;
   std::uint64_t generation = 1, applied_generation = 0;  // of all changes, and those in the kernel
   Signal changed, applied;
   std::string failure;
+
+  bool has_policies() const { return tables.front().policies() > 0; }
 
   void mark_dirty() {
     dirty = true;
@@ -195,7 +200,7 @@ struct PolicyController::State {
     mark_dirty();
   }
 
-  // Starts to watch namespaces, nodes and the pods of other nodes, once a policy exists.
+  // Starts to watch namespaces and nodes, once a policy exists.
   Task<void> activate() {
     const TypedInformer<Namespace> namespaces(factory);
     const TypedInformer<Pod> pods(factory);
@@ -207,16 +212,42 @@ struct PolicyController::State {
     });
     pods.add_handler(
         [this](const Ptr<Pod>& before, const Ptr<Pod>& now) { update_remote(before, now); });
+    // The first progress of a started informer is the end of its list.
+    pods.untyped().on_progress([this] {
+      if (watching_pods && !std::exchange(pods_current, true)) mark_dirty();
+    });
     const TypedInformer<Node> nodes(factory);
     nodes.add_handler([this](const Ptr<Node>& before, const Ptr<Node>& now) {
       update_ingress_proxy_peers(before, now);
     });
-    factory.start(*group);
+    late_informers = {&namespaces.untyped(), &nodes.untyped()};
+    for (client::Informer* informer : late_informers) informer->start(*group);
     co_await nodes.wait_synced();
     co_await namespaces.wait_synced();
-    co_await pods.wait_synced();
     active = rebuild = true;
     group->spawn("network policy ruleset watcher", watch_ruleset());
+  }
+
+  // Ends with the last policy, as does the node's permission to read the pods of other nodes.
+  Task<void> watch_pods() {
+    const TypedInformer<Pod> pods(factory);
+    TaskGroup watch(group->executor());
+    if (has_policies()) pods.untyped().start(watch);
+    // It runs already, and will not list again, if the whole factory was restarted.
+    if (watch.size() == 0) pods_current = pods.synced();
+    mark_dirty();
+    std::exception_ptr canceled;
+    try {
+      while (has_policies()) co_await changed.wait();
+    } catch (...) {
+      canceled = std::current_exception();
+    }
+    co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
+    watch.cancel();
+    co_await watch.join();
+    if (canceled) std::rethrow_exception(canceled);
+    watching_pods = pods_current = false;
+    mark_dirty();
   }
 
   // Without nftables, a pod that a policy isolates must not start.
@@ -270,7 +301,7 @@ Task<bool> PolicyController::State::apply(nft::Batch batch) {
 Task<void> PolicyController::State::watch_ruleset() {
   // Pods are unprotected from a flush until the next poll, so poll often while there are policies.
   for (;;) {
-    const Duration period = tables.front().policies() > 0 ? 250ms : 1000ms;
+    const Duration period = has_policies() ? 250ms : 1000ms;
     const nft::Check check = co_await watcher.next(period);
     due_check = std::max(check, due_check.value_or(check));
     changed.notify_all();
@@ -298,7 +329,9 @@ Task<void> PolicyController::State::verify() {
 Task<bool> PolicyController::State::sync() {
   const std::uint64_t up_to = generation;
   dirty = false;
-  if (!active && tables.front().policies() > 0) co_await activate();
+  if (!active && has_policies()) co_await activate();
+  if (has_policies() && !std::exchange(watching_pods, true))
+    group->spawn("network policy pod watcher", watch_pods());
   for (PolicyTable& table : tables) {
     // The number of rounds is bounded, because other changes may keep adding pods.
     for (std::size_t rounds = active ? table.recompute_some() : 0; rounds > 0; --rounds) {
@@ -306,6 +339,7 @@ Task<bool> PolicyController::State::sync() {
       if (table.recompute_some() == 0) break;
     }
   }
+  if (has_policies() && !pods_current) co_return true;  // runs again when either changes
   const bool full_sync = std::exchange(rebuild, false);
   std::vector<nft::Batch> batches;
   for (PolicyTable& table : tables) batches.push_back(batch_for(table, full_sync));
@@ -363,7 +397,9 @@ PolicyController::~PolicyController() = default;
 void PolicyController::start(TaskGroup& group) {
   // After a restart, the table may lack a change, and informers of the previous group have stopped.
   state_->rebuild = state_->dirty = true;
-  if (std::exchange(state_->group, &group) != nullptr) state_->factory.start(group);
+  state_->group = &group;
+  for (client::Informer* informer : state_->late_informers) informer->start(group);
+  if (state_->watching_pods) group.spawn("network policy pod watcher", state_->watch_pods());
   if (state_->active) group.spawn("network policy ruleset watcher", state_->watch_ruleset());
   group.spawn("network policies", state_->run());
 }

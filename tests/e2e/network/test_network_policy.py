@@ -1,10 +1,12 @@
 """NetworkPolicies with many ipBlock exceptions are enforced, and do not affect the policies of other namespaces."""
 import ipaddress
+import re
 
 import pytest
 
-from common import sh, wait_for
-from manifests import PORT, busybox_pod, network_policy
+from clusters import Cluster
+from common import sh, text_of, wait_for
+from manifests import PORT, busybox_pod, demo_pod, network_policy
 from networks import connects
 
 PODS = {"client": "default", "neighbor": "default", "server": "default", "other": "other"}  # name: namespace
@@ -97,3 +99,29 @@ def test_a_pod_is_isolated_until_it_has_stopped(server, api, pods):
     # The process ignores SIGTERM, so it outlives its Pod object by two seconds.
     api.delete("pod", "leaving", gracePeriodSeconds=0)
     wait_for("the end of the pod", has_stopped)
+
+
+@pytest.mark.isolated
+def test_agent_watches_all_pods_only_while_a_policy_exists():
+    a, b = cluster = Cluster(servers="a", agents="b")
+    rule = {"level": "Metadata", "users": ["system:node:b"], "verbs": ["watch"]}
+    audit = {"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["RequestReceived"], "rules": [rule]}
+    cluster.start("--audit-policy-file", a.write("audit.json", audit), "--audit-log-path", a.files / "audit.log")
+    a.api.wait("serviceaccount", "default")
+    a.api.create(demo_pod("server", nodeName="b"), demo_pod("client", nodeName="a"))
+    server, client = b.pod_network(a.api.wait_ready("server")), a.pod_network(a.api.wait_ready("client"))
+
+    def is_watching():
+        lines = str(re.findall(r'.*"/api/v1/pods\?(?!.*fieldSelector).*', text_of(a.files / "audit.log")))
+        return lines.count("ResponseStarted") > lines.count("ResponseComplete")
+
+    # Each policy denies the client only if the agent knows its current label.
+    for label in "first", "second":
+        wait_until(True, client, server)
+        a.api.patch("pod", "client", {"metadata": {"labels": {"app": label}}})
+        others = {"matchExpressions": [{"key": "app", "operator": "NotIn", "values": [label]}]}
+        set_policy(a.api, "server", "Ingress", [{"from": [{"podSelector": others}]}])
+        wait_until(False, client, server)
+        wait_for("the watch", is_watching)
+        a.api.delete("networkpolicy", "policy")
+        wait_for("the end of the watch", lambda: not is_watching())
