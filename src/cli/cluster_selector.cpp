@@ -228,4 +228,21 @@ void set_default_kubeconfig() {
   ::setenv("KUBECONFIG", target->kubeconfig.c_str(), 1);
 }
 
+std::string find_kubeconfig(const std::string& given) {
+  if (!given.empty()) return given;
+  if (const std::string from_environment = getenv_or_empty("KUBECONFIG"); !from_environment.empty())
+    return from_environment;
+  const std::string home = getenv_or_empty("HOME").empty() ? "." : getenv_or_empty("HOME");
+  if (::access(kHardenedKubeconfig, R_OK) == 0) return kHardenedKubeconfig;
+  // The default data directory of `skiff server`.
+  const std::string xdg = getenv_or_empty("XDG_DATA_HOME");
+  const std::string data = xdg.empty() ? home + "/.local/share" : xdg;
+  const std::string server = (::geteuid() == 0 ? std::string("/var/lib") : data) + "/skiff";
+  std::string users = home + "/.kube/config";
+  if (::access((server + "/kubeconfig").c_str(), R_OK) != 0) return users;
+  // As for other commands, a current local cluster takes precedence over a server that has ended.
+  const auto current = ClusterSelector{"", "", users, ""}.select();
+  return current && current->local && !is_node_in_service(server) ? users : server + "/kubeconfig";
+}
+
 }  // namespace skiff::cli

@@ -263,19 +263,4 @@ Result<void> change_kubeconfig(const std::string& path,
   return result ? result : Result<void>(annotate(result.error(), path + " was not modified"));
 }
 
-std::string find_kubeconfig(const std::string& given) {
-  if (!given.empty()) return given;
-  if (const std::string from_environment = getenv_or_empty("KUBECONFIG"); !from_environment.empty())
-    return from_environment;
-  const std::string home = getenv_or_empty("HOME").empty() ? "." : getenv_or_empty("HOME");
-  if (::access(kHardenedKubeconfig, R_OK) == 0) return kHardenedKubeconfig;
-  // The default data directory of `skiff server`.
-  const std::string xdg = getenv_or_empty("XDG_DATA_HOME");
-  const std::string data = xdg.empty() ? home + "/.local/share" : xdg;
-  const std::string server_kubeconfig =
-      (::geteuid() == 0 ? std::string("/var/lib") : data) + "/skiff/kubeconfig";
-  if (::access(server_kubeconfig.c_str(), R_OK) == 0) return server_kubeconfig;
-  return home + "/.kube/config";
-}
-
 }  // namespace skiff::cli

@@ -172,6 +172,7 @@ def test_a_server_beside_the_cluster_matters_only_while_it_runs(user, api):
     server.kill()
     server.wait()
     assert "local/busybox" in user.skiff("image ls").stdout
+    assert "node-3" in user.skiff("kubectl get nodes").stdout
 
 
 def test_a_failed_up_leaves_no_cluster(user, up):
@@ -323,6 +324,7 @@ def test_one_node_stops_and_starts(user, api, shared_volume, services_port):
     user.skiff("node stop node-2 --force")
     user.skiff("node stop node-3")
     assert "local/busybox" in user.skiff("image ls").stdout
+    assert "node-3" in user.skiff("kubectl get nodes").stdout
     user.skiff("node start node-2")
     assert "not running" in user.refused("node shell node-3")
     wait_for("the pod on node-2", lambda: fetch(services_port, Host="web.default.svc.localhost") == HELLO)
