@@ -71,6 +71,9 @@ if(SKIFF_STATIC)
   set_source_files_properties(cmake/no_host_libraries.c PROPERTIES SKIP_PRECOMPILE_HEADERS ON)
   target_link_options(skiff PRIVATE -Wl,--wrap=dlopen,--wrap=__libc_dlopen_mode)
   # skiff.debug keeps the symbols, for decoding crash reports.
+  if(NOT CMAKE_CROSSCOMPILING)
+    set(CMAKE_OBJCOPY objcopy)  # LLVM's corrupts the build ID of a program that mold has linked
+  endif()
   add_custom_command(TARGET skiff POST_BUILD
     COMMAND ${CMAKE_OBJCOPY} --only-keep-debug $<TARGET_FILE:skiff> $<TARGET_FILE:skiff>.debug
     COMMAND ${CMAKE_STRIP} $<TARGET_FILE:skiff>)
