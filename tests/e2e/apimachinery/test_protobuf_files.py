@@ -6,7 +6,7 @@ import os
 import pytest
 
 import languages
-from common import BUILD, run
+from common import BUILD, build_output, run
 
 MODULES = {"1.34": "v0.34.3", "1.35": "v0.35.12", "1.36": "v0.36.0", "1.37": "v0.37.4"}
 
@@ -20,4 +20,4 @@ def test_encodings_match_upstreams_files(release):
             run("go", "mod", "download", "-json", f"k8s.io/api@{MODULES[release]}", cwd="/", env=env).stdout
         )
     env = dict(os.environ, SKIFF_PROTOBUF_FILES=module["Dir"] + "/testdata/HEAD", SKIFF_PROTOBUF_RELEASE=release)
-    run(BUILD / "tests/test_apiserver", "[files]", env=env)
+    run(build_output(BUILD / "tests/test_apiserver"), "[files]", env=env)

@@ -10,7 +10,7 @@ import pytest
 
 from api import ALL
 from clusters import MAPS, PODS, Cluster, curl, http_status, named, wait_for_pods, wait_for_status
-from common import SANITIZER, SKIFF, TIMEOUT, run, text_of, wait_for
+from common import SANITIZER, SKIFF, TIMEOUT, build_output, run, text_of, wait_for
 from manifests import demo_pod, deployment, manifest, network_policy, service
 from networks import dns_query, exchange
 from node_state import children_of
@@ -172,7 +172,7 @@ def wait_for_crash(node):
 
 
 def functions_in(report):
-    return run("addr2line", "-Cfe", SYMBOLS, *re.search(r"^stack: (.*)$", report, re.M)[1].split()).stdout
+    return run("addr2line", "-Cfe", build_output(SYMBOLS), *re.search(r"^stack: (.*)$", report, re.M)[1].split()).stdout
 
 
 def crash_twice(server, node, fault, cause):
@@ -196,7 +196,7 @@ def test_deployment_that_crashes_its_controller_is_quarantined(server):
     assert "resource: apps/v1/deployments\nnamespace: default\nname: bad\n" in report
     stack = functions_in(report)
     assert "inject_fault" in stack and "DeploymentController::reconcile" in stack
-    assert re.search(r"^build-id: (\w+)$", report, re.M)[1] in run("readelf", "-n", SYMBOLS, ok=False).stdout
+    assert re.search(r"^build-id: (\w+)$", report, re.M)[1] in run("readelf", "-n", build_output(SYMBOLS), ok=False).stdout
     wait_for_status(server, "skiff kubectl delete deployments.apps bad -n default", "restarted after a crash")
     wait_for_event(server, "Quarantined", "Deployment")
     deploy(server, "good")

@@ -77,6 +77,15 @@ def wait_equal(probe, wanted, **options):
     wait_for(repr(wanted), is_equal, **options)
 
 
+def build_output(path):
+    """Returns the path, or skips the test if SKIFF names a binary that comes without this file."""
+    if "SKIFF" in os.environ and not os.path.exists(path):
+        import pytest  # the benchmarks use this module without it
+
+        pytest.skip(f"needs {os.path.basename(path)}")
+    return pathlib.Path(path)
+
+
 def text_of(path):
     """Returns the contents of the file, or an empty string if it does not exist."""
     try:

@@ -2,6 +2,7 @@
 
 The tests of a module share one sandbox, and so the fixtures of module scope. A class, a test that is marked `isolated`, and
 the test after a failed one each get a new sandbox, in which all fixtures are set up again."""
+import gc
 import multiprocessing.connection
 import os
 import signal
@@ -51,6 +52,7 @@ def _serve(session, connection):
 
 def _open(session):
     ours, theirs = multiprocessing.connection.Pipe()
+    gc.freeze()  # a collection in the child would copy the whole heap
     pid = os.fork()
     if pid == 0:
         try:

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from common import SKIFF, run, text_of
+from common import SKIFF, build_output, run, text_of
 from local_clusters import LocalUser
 from networks import override_file
 
@@ -32,13 +32,14 @@ __attribute__((constructor)) static void record_program(void) {
 @pytest.fixture(scope="module")
 def symbols():
     """Their addresses, by name."""
-    lines = run("nm", "--no-sort", "--defined-only", SKIFF + ".debug").stdout.splitlines()
+    lines = run("nm", "--no-sort", "--defined-only", build_output(SKIFF + ".debug")).stdout.splitlines()
     return {name: int(address, 16) for address, _, name in (line.split(" ", 2) for line in lines)}
 
 
 @pytest.mark.parametrize("suffix", ["", "-shim"], ids=["skiff", "embedded shim"])
 def test_the_binary_is_a_static_pie(suffix):
-    elf = run("readelf", "--wide", "--file-header", "--program-headers", "--dynamic", SKIFF + suffix).stdout
+    program = build_output(SKIFF + suffix)
+    elf = run("readelf", "--wide", "--file-header", "--program-headers", "--dynamic", program).stdout
     assert re.search(r"Type:\s+DYN", elf)
     assert "INTERP" not in elf and "NEEDED" not in elf
     assert "GNU_RELRO" in elf and "NOW" in elf
@@ -46,7 +47,7 @@ def test_the_binary_is_a_static_pie(suffix):
 
 
 def test_all_code_is_compiled_with_checks():
-    commands = json.loads(pathlib.Path(SKIFF).with_name("compile_commands.json").read_text())
+    commands = json.loads(build_output(pathlib.Path(SKIFF).with_name("compile_commands.json")).read_text())
     assert len(commands) > 100, "the compilation database is incomplete"
     for command in commands:
         assert FLAGS <= set(command["command"].split()), f"{command['file']} lacks a hardening flag"
