@@ -58,7 +58,7 @@ started = time.monotonic()
 
 
 def node_is_alive(role, node):
-    assert node.running, f"the {role} exited with {node.process.returncode}"
+    assert node.running, f"the {role} exited with {node.process.poll()}"
     lease = api.get("lease", node.name, "kube-node-lease")
     age = time.time() - datetime.datetime.fromisoformat(lease["spec"]["renewTime"]).timestamp()
     assert age < TIMEOUT, f"the {role} has not renewed its Lease for {age:.0f} s"

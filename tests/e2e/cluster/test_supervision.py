@@ -196,7 +196,9 @@ def test_deployment_that_crashes_its_controller_is_quarantined(server):
     assert "resource: apps/v1/deployments\nnamespace: default\nname: bad\n" in report
     stack = functions_in(report)
     assert "inject_fault" in stack and "DeploymentController::reconcile" in stack
-    assert re.search(r"^build-id: (\w+)$", report, re.M)[1] in run("readelf", "-n", build_output(SYMBOLS), ok=False).stdout
+    assert (
+        re.search(r"^build-id: (\w+)$", report, re.M)[1] in run("readelf", "-n", build_output(SYMBOLS), ok=False).stdout
+    )
     wait_for_status(server, "skiff kubectl delete deployments.apps bad -n default", "restarted after a crash")
     wait_for_event(server, "Quarantined", "Deployment")
     deploy(server, "good")
@@ -229,7 +231,7 @@ def test_many_crashing_objects_are_quarantined_together(server):
     while message not in server.log():
         assert server.log()[seen:].count("skiff crashed\n") <= 5, "the quarantine does not converge"
         server.begin()
-        wait_for("a crash or the quarantine", lambda: not server.running or message in server.log())
+        wait_for("a crash or the quarantine", lambda: server.process.poll() is not None or message in server.log())
     wait_for_status(server.wait_until_ready(), message)
     deploy(server, "elsewhere")
     api.expect(200, "DELETE", api.path("pod"))

@@ -3,6 +3,7 @@ import contextlib
 import functools
 import itertools
 import json
+import os
 import pathlib
 import re
 import shutil
@@ -50,7 +51,11 @@ class Node:
 
     @property
     def running(self):
-        return self.process is not None and self.process.poll() is None
+        """Does not reap the process, so `process.returncode` is set only once a test has waited for it."""
+        if self.process and self.process.returncode is None:
+            with contextlib.suppress(ChildProcessError):  # another thread has just waited
+                return not os.waitid(os.P_PID, self.process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+        return False
 
     def log(self):
         return self.log_file.read_text(errors="replace")
@@ -72,6 +77,7 @@ class Node:
     def begin(self, *flags):
         """Starts the process with further flags for this start, without waiting."""
         assert not self.running
+        self.check_no_crash()
         sandbox.remove_cgroup_later(node_state.group_name(self.state))
         with open(self.log_file, "ab") as log:
             options = {"stdout": log, "stderr": log, "start_new_session": True, **self.options}
@@ -85,12 +91,19 @@ class Node:
         assert done.returncode == 1 and len(lines) == 1, done.stderr
         return lines[0]
 
+    def check_no_crash(self):
+        """A test that expects a crash calls process.wait(). Exit code 1 is a reported error, such as a refused join."""
+        if self.process and self.process.returncode is None:
+            assert self.process.poll() in (None, 0, 1), f"{self} crashed with status {self.process.returncode}"
+
     def kill(self):
+        self.check_no_crash()
         self.process.kill()
         self.process.wait()
 
     def stop(self, seconds=TIMEOUT):
         """The process must exit cleanly, if it runs. Its pods keep running."""
+        self.check_no_crash()
         if self.running:
             self.process.send_signal(signal.SIGCONT)
             self.process.terminate()
