@@ -6,6 +6,7 @@ import re
 
 import pytest
 
+import sandbox
 import sandbox_plugin
 from common import BUILD, ROOT, SANITIZER, run
 
@@ -46,8 +47,8 @@ def pytest_ignore_collect(collection_path, config):
 
 def pytest_collection_modifyitems(config, items):
     is_root = os.geteuid() == 0
-    probe = ["unshare", "--mount", "--net", "--pid", "--fork", "--mount-proc", *([] if is_root else ["-r"]), "true"]
-    has_namespaces = run(*probe, ok=False).returncode == 0
+    probe = ["unshare", "--mount", "--net", "--pid", "--fork", "--mount-proc", *([] if is_root else ["-r"])]
+    has_namespaces = run(*probe, "sh", "-c", "mount -t sysfs sysfs /sys && ip link set lo up", ok=False).returncode == 0
     groups, deselected = collections.defaultdict(list), []
     for item in items:
         marks, group = {mark.name for mark in item.iter_markers()}, sandbox_plugin.group_of(item)
@@ -83,6 +84,13 @@ def pytest_xdist_make_scheduler(config, log):
         def _split_scope(self, nodeid):
             return suite_of(nodeid)
 
+        def _assign_work_unit(self, node):
+            if not any(self.assigned_work.values()):  # xdist 3.6 has sorted the suites by their size
+                for suite in dict.fromkeys(map(suite_of, self.collection)):
+                    if suite in self.workqueue:
+                        self.workqueue.move_to_end(suite)
+            super()._assign_work_unit(node)
+
         def _reschedule(self, node):
             if self._pending_of(self.assigned_work[node]) <= 1:
                 super()._reschedule(node)
@@ -103,7 +111,10 @@ def skip_reasons(report):
     return report.longrepr[2].removeprefix("Skipped: ").split("\n")
 
 
-def pytest_terminal_summary(terminalreporter):
+def pytest_terminal_summary(terminalreporter, exitstatus, config):
+    if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+        tier = "" if config.option.full else "; the slow tests need --full"
+        terminalreporter.line(f"no test matches; names are like unit.store or e2e.up{tier}", red=True)
     cpu, elapsed, skipped = collections.Counter(), collections.Counter(), collections.defaultdict(set)
     for report in (report for reports in terminalreporter.stats.values() for report in reports):
         if isinstance(report, pytest.TestReport):
@@ -117,5 +128,7 @@ def pytest_terminal_summary(terminalreporter):
     if lines[15:]:
         (BUILD / "test-times.txt").write_text("\n".join(lines) + "\n")
         terminalreporter.line(f"{cpu.total():6.1f} s CPU in all; see {BUILD}/test-times.txt")
+    if os.geteuid() == 0 and any(cpu[suite] for suite in cpu if "e2e." in suite) and not sandbox.has_loop_device():
+        terminalreporter.line("no loop device is available, so pods depend on the host's free disk space", yellow=True)
     for reason, suites in sorted(skipped.items()):
         terminalreporter.line(f"left out ({reason}): {', '.join(sorted(suites))}", yellow=True)

@@ -13,6 +13,7 @@ import threading
 import pytest
 
 import debian
+import sandbox
 from api import condition
 from common import run, sh, wait_for
 from images import Registry, busybox_rootfs, digest, image_config, layer_of
@@ -46,6 +47,8 @@ def name_server(server):
 @pytest.fixture(scope="module")
 def user():
     """Has subordinate IDs and FUSE, and keeps clusters on a disk that is 97% full."""
+    if not sandbox.has_loop_device():
+        pytest.skip("needs loop devices")
     debian.mount_over_host()  # also lets the test change /etc
     user = LocalUser(UID, 3_100_000, 4_100_000)
     user.env.update(PATH=f"{user.home}/bin:{user.env['PATH']}", XDG_RUNTIME_DIR=str(user.home / "run"))

@@ -13,6 +13,7 @@ import sys
 
 import pytest
 
+import sandbox
 from common import run, wait_for
 from manifests import manifest
 from nodes import Server
@@ -23,6 +24,8 @@ STRACE = f"strace -f --seccomp-bpf -qq --signal=none --trace={SYNCS} --inject={S
 
 
 def mount_new(disk):
+    if not sandbox.has_loop_device():
+        pytest.skip("needs loop devices")
     disk.with_suffix(".img").unlink(missing_ok=True)
     run("mke2fs", "-q", "-t", "ext4", f"{disk}.img", "256M")
     run("mount", "-o", "loop", f"{disk}.img", disk)

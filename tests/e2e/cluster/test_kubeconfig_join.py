@@ -44,7 +44,7 @@ def agent(cluster, server):
     recipe = (ROOT / "docs/guides/join-another-cluster.md").read_text().split("```")[1]
     recipe = recipe.replace("SERVER", server.ip).replace("$(kubeadm token create)", token)
     recipe = recipe.replace("/etc/kubernetes", str(server.data))
-    run("sh", "-ec", f"PATH={tools.kubectl().parent}:$PATH" + recipe, cwd=agent.files)
+    run("sh", "-ec", f"PATH='{tools.kubectl().parent}':$PATH" + recipe, cwd=agent.files)
     agent.begin(*flags(agent))
     server.api.wait_condition("node", "b", status="False")  # it waits for a CNI plugin
     assert token not in (agent.data / "kubeconfig").read_text()

@@ -4,6 +4,7 @@
 mounts and temporary files. Only cgroups are shared with the host, and need remove_cgroup_later()."""
 import contextlib
 import ctypes
+import fcntl
 import os
 import pathlib
 import shutil
@@ -16,6 +17,7 @@ from common import IN_VM, run
 
 CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWPID, CLONE_NEWNET = 0x20000, 0x10000000, 0x20000000, 0x40000000
 MS_BIND, MS_REC, MS_SLAVE, MNT_DETACH, PR_SET_PDEATHSIG = 0x1000, 0x4000, 0x80000, 2, 1
+LOOP_CTL_GET_FREE = 0x4C82
 libc = ctypes.CDLL(None, use_errno=True)
 
 cleanup = contextlib.ExitStack()  # closed after the last test of the sandbox; an exception fails that test
@@ -96,9 +98,16 @@ def run_steps(*steps):
             print(f"ok   {step.__name__} ({time.monotonic() - began:.2f} s)", flush=True)
 
 
+def has_loop_device():
+    """A container may have the control device without the devices that it creates."""
+    with contextlib.suppress(OSError), open("/dev/loop-control", "rb") as control:
+        return os.access(f"/dev/loop{fcntl.ioctl(control, LOOP_CTL_GET_FREE)}", os.W_OK)
+    return False
+
+
 def _mount_disk(place):
     """A sparse file system of a fixed size, because the kubelet acts on the share of its disk that is free."""
-    if IN_VM or not os.access("/dev/loop-control", os.W_OK):
+    if IN_VM or not has_loop_device():
         return
     image = place / "disk"
     run("mkfs.ext4", "-q", "-O", "^has_journal,^resize_inode,sparse_super2", "-E", "lazy_itable_init", image, "32G")
@@ -141,9 +150,17 @@ def _fork_and_wait(finish):
     child = os.fork()
     if child == 0:
         return call("prctl", PR_SET_PDEATHSIG, signal.SIGKILL)
+
+    def forward(number, _):
+        with contextlib.suppress(ProcessLookupError):  # `finish` must go on
+            os.kill(child, number)
+
     try:
         signal.signal(signal.SIGINT, signal.SIG_IGN)
-        signal.signal(signal.SIGTERM, lambda *_: os.kill(child, signal.SIGTERM))
+        signal.signal(signal.SIGTERM, forward)
+        signal.signal(signal.SIGHUP, forward)
+        with contextlib.suppress(PermissionError):  # it leads a session
+            os.setpgid(0, 0)  # to reach `finish` when the caller's process group is killed
         while (ended := os.wait())[0] != child:
             pass
         finish()
@@ -185,6 +202,7 @@ def enter(host_disk=False):
     _host_network = os.open("/proc/self/ns/net", os.O_RDONLY)
     _cgroups = tempfile.TemporaryFile(buffering=0)
     if os.geteuid() != 0:
+        host_disk = True  # a user namespace cannot mount ext4
         maps = {"setgroups": "deny", "uid_map": f"0 {os.geteuid()} 1", "gid_map": f"0 {os.getegid()} 1"}
         call("unshare", CLONE_NEWUSER)
         for file, text in maps.items():

@@ -12,6 +12,7 @@ import pytest
 from _pytest.runner import runtestprotocol
 
 import sandbox
+import tools
 from common import ROOT
 from slowdown import scaled
 
@@ -33,6 +34,8 @@ def _tear_down(item):
 
 def _serve(session, connection):
     sandbox.call("prctl", sandbox.PR_SET_PDEATHSIG, signal.SIGTERM)
+    if os.geteuid() != 0:
+        tools.kubectl()  # a user namespace cannot return to the host's network to download it
     sandbox.enter()
     signal.signal(signal.SIGALRM, lambda *_: pytest.fail("the test exceeded its time limit"))
     config, is_last = session.config, False
@@ -83,7 +86,8 @@ def pytest_runtest_protocol(item, nextitem):
             reports, is_last = connection.recv()
             reports = [config.hook.pytest_report_from_serializable(config=config, data=data) for data in reports]
         except (EOFError, ConnectionError):
-            reports = [pytest.TestReport(item.nodeid, item.location, {}, "failed", "the sandbox has ended", "call")]
+            message = "the test's process crashed or its sandbox failed to start; any traceback is on stderr above"
+            reports = [pytest.TestReport(item.nodeid, item.location, {}, "failed", message, "call")]
             is_last = True
         if is_last:
             _current = None

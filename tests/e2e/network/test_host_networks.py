@@ -183,7 +183,7 @@ def test_dnsmasq_can_start_after_skiff(server, pod, host):
 
 def test_names_are_rewritten(server):
     def look_up(name):
-        output = sh(f"{debian.BUSYBOX} nslookup -type=a {name} {CLUSTER_DNS}", ok=False)
+        output = sh(f"'{debian.BUSYBOX}' nslookup -type=a {name} {CLUSTER_DNS}", ok=False)
         return re.findall(r"Name:\s+(\S+)\nAddress: (\S+)", output)
 
     system = server.api.in_namespace("kube-system")

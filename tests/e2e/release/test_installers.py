@@ -131,7 +131,7 @@ def test_the_action_starts_a_cluster(machine):
     machine.shell(
         "export "
         + " ".join(f"{name}={shlex.quote(inputs[key])}" for name, key in variables)
-        + f" GITHUB_ACTION_PATH={ROOT}/packaging/action GITHUB_ENV=$HOME/env RUNNER_TEMP=$HOME\n"
+        + f" GITHUB_ACTION_PATH='{ROOT}/packaging/action' GITHUB_ENV=$HOME/env RUNNER_TEMP=$HOME\n"
         + "mkdir deploy; cp configs/examples/web.yaml deploy\n"
         + re.search(r"^ +run: '(.*)'$", text, re.M)[1]
     )
