@@ -152,6 +152,7 @@ class Workload {
 
   void change_other() {
     const std::vector<ObjectPtr> slices = api.all(resources::kEndpointSlices.in("a"));
+    if (slices.empty()) return;  // an earlier change of this round removed the last
     const client::Ref slice = resources::kEndpointSlices.at(slices[pick(slices.size())]->key());
     const std::int64_t replicas = (*api.find(kSet))["spec"]["replicas"].as_int();
     switch (pick(12)) {
