@@ -27,8 +27,8 @@ class NotFound(AssertionError):
     """An API object does not exist."""
 
 
-# What a condition raises while an object or one of its fields has not been written yet.
-NOT_YET = (NotFound, KeyError, IndexError)
+# What a condition raises while an object, a field or a file has not been written yet, or if a directory that it reads goes away.
+NOT_YET = (NotFound, KeyError, IndexError, FileNotFoundError)
 
 
 def run(*args, ok=True, timeout=180, **options):

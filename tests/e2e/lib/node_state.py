@@ -1,5 +1,6 @@
 """The processes, cgroups and mounts of a node. `state` is its runtime directory."""
 import contextlib
+import glob
 import hashlib
 import os
 import pathlib
@@ -54,10 +55,15 @@ def children_of(pid):
     return [int(child) for child in run("pgrep", "-P", pid, ok=False).stdout.split()]
 
 
+def find_groups(pattern, root="/sys/fs/cgroup"):
+    """Like Path.glob(), which fails if a cgroup is removed meanwhile."""
+    return [pathlib.Path(path) for path in glob.glob(f"{root}/{pattern}", recursive=True)]
+
+
 def count_groups(pattern):
     """Counts the cgroups whose path matches."""
     v1 = sandbox.host_cgroups / "pids"
-    return sum(group.is_dir() for group in (v1 if v1.exists() else sandbox.host_cgroups).glob(pattern))
+    return len(find_groups(pattern + "/", v1 if v1.exists() else sandbox.host_cgroups))
 
 
 def pod_groups(state):

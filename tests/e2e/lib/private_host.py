@@ -9,6 +9,7 @@ import tempfile
 
 import sandbox
 from common import sh
+from node_state import find_groups
 
 HOME = pathlib.Path("/media")  # for the test's own files; not compared
 OVERLAID = ("/etc", "/usr", "/opt", "/srv", "/root", "/home", "/tmp", "/var")
@@ -109,7 +110,7 @@ class PrivateHost:
     def processes():
         """Returns the command lines of the host's other processes, by pid."""
         found = {}
-        for procs in pathlib.Path("/sys/fs/cgroup").glob("*/**/cgroup.procs"):
+        for procs in find_groups("*/**/cgroup.procs"):
             with contextlib.suppress(OSError):
                 for pid in set(map(int, procs.read_text().split())) - {os.getpid()}:
                     found[pid] = pathlib.Path(f"/proc/{pid}/cmdline").read_text().replace("\0", " ")

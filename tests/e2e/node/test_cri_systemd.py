@@ -11,6 +11,7 @@ import sandbox
 from common import run, sh, text_of, wait_equal, wait_for
 from cri_node import CRI, CriRuntime, is_healthy
 from manifests import busybox_pod
+from node_state import find_groups
 from nodes import Server
 from pods import KUBELET, container_id, pod_statistics, resize, start_pods
 
@@ -74,7 +75,7 @@ def slice_of(pod):
 
 def limits_of(pod):
     """The memory limit in MiB and the CPU quota in microseconds of the pod's cgroup."""
-    groups = list(CGROUPS.glob(f"*/**/skiff*-kubepods*-pod{slice_of(pod)}"))
+    groups = find_groups(f"*/**/skiff*-kubepods*-pod{slice_of(pod)}", CGROUPS)
     names = "memory.limit_in_bytes", "memory.max", "cpu.cfs_quota_us", "cpu.max"
     values = [text_of(group / name).split()[0] for name in names for group in groups if (group / name).exists()]
     return int(values[0]) >> 20, int(values[1])
@@ -119,10 +120,10 @@ def test_slices_are_removed_with_their_pod_and_by_uninstall_after_the_driver_cha
     containerd.kill()
     containerd.start()
     uid = start_pods(api, busybox_pod("plain"))["metadata"]["uid"]
-    assert list(CGROUPS.glob(f"**/besteffort/pod{uid}/*/cgroup.procs"))
+    assert find_groups(f"**/besteffort/pod{uid}/*/cgroup.procs", CGROUPS)
     api.delete("pod", "limited", gracePeriodSeconds=1)
     wait_for("the removal of the slice", lambda: slice_of(pod) not in str(slices()))
     server.stop()
     assert slices()
     server.skiff("uninstall", "--yes")
-    assert not slices() and not list(CGROUPS.glob("**/skiff*"))
+    assert not slices() and not find_groups("**/skiff*", CGROUPS)
