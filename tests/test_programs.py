@@ -29,6 +29,8 @@ def test_program(test, record_property):
     skips = {" ".join(found.split()) or "no reason given" for found in re.findall(CATCH2_SKIP, done.stdout)}
     all_skipped = skips and done.returncode == CATCH2_ALL_SKIPPED and ": FAILED:" not in done.stdout
     if done.returncode != 0 and not all_skipped:
-        pytest.fail(f"{test['command']}: exit code {done.returncode}\n{done.stderr[-8000:]}{done.stdout[-8000:]}", False)
+        pytest.fail(
+            f"{test['command']}: exit code {done.returncode}\n{done.stderr[-8000:]}{done.stdout[-8000:]}", False
+        )
     if skips:
         pytest.skip("\n".join(sorted(skips)))

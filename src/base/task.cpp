@@ -212,8 +212,11 @@ Task<void> BlockingPool::on_pool(std::function<void()> work) {
       asio::post(caller_executor, std::move(handler));
     });
   };
+  // Asio takes references, but moves the arguments into its coroutine.
+  // NOLINTBEGIN(clang-diagnostic-return-stack-address)
   return asio::async_initiate<const asio::use_awaitable_t<>, void()>(
       std::move(start), asio::use_awaitable, std::move(work));
+  // NOLINTEND(clang-diagnostic-return-stack-address)
 }
 
 void log_contained(const Env& env, std::string_view component, std::string_view subject,

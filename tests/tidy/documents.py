@@ -100,7 +100,9 @@ def missing_security_tests(tests):
         | {path.stem for path in ROOT.glob("tests/**/*_test.cpp")}
     )
     known |= {"testdata/" + path.name for path in ROOT.glob("tests/unit/*/testdata/*")}
-    known |= set(re.findall(r"def (?:test_)?(\w+)", (ROOT / "tests/e2e/node/test_runtime_advisories.py").read_text(), re.M))
+    known |= set(
+        re.findall(r"def (?:test_)?(\w+)", (ROOT / "tests/e2e/node/test_runtime_advisories.py").read_text(), re.M)
+    )
     named = re.findall(r"\b(?:e2e|unit)\.\w+|\w+_test\b|testdata/\w+\.txt", text)
     for row in re.findall(r"^\|.*", text.partition("## Container runtime advisories")[2], re.M):
         named += re.findall(r"`([a-z_]+)`", row.split("|")[-2])

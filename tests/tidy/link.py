@@ -6,7 +6,7 @@ from tidy import module_dependencies
 
 dependencies = module_dependencies()
 owners, uses = {}, set()
-for module in dependencies:
+for module in dependencies.keys() - {"cmd"}:  # main.cpp is no library
     command = ["nm", "--extern-only", "--portability", "--no-sort", f"{sys.argv[1]}/libskiff_{module}.a"]
     for line in subprocess.check_output(command, text=True).splitlines():
         match line.split():

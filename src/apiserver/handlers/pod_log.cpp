@@ -101,7 +101,7 @@ Task<Result<void>> PodLogHandler::serve(Context* c, http::Exchange* exchange) {
   http::ResponseStream& log = **stream;
   if (log.status() != 200) {
     auto text = co_await log.read_all(64 * 1024);
-    std::string message = text ? std::move(*text) : text.error().message;
+    std::string message = text ? *text : text.error().message;
     while (!message.empty() && message.back() == '\n') message.pop_back();
     const Code code = log.status() == 404   ? Code::not_found
                       : log.status() == 400 ? Code::bad_request

@@ -338,7 +338,9 @@ class Api:
             time.sleep(0.1)
         for one in items or []:
             one["metadata"].pop("managedFields", None)
-        seen = json.dumps([{"name": one["metadata"]["name"], "status": one.get("status"), **one} for one in items or []])
+        seen = json.dumps(
+            [{"name": one["metadata"]["name"], "status": one.get("status"), **one} for one in items or []]
+        )
         raise AssertionError(f"timed out waiting for {kind} {query}; last error: {problem!r}; last seen: {seen[:5000]}")
 
     def wait(self, kind, name, holds=bool, namespace=None, seconds=TIMEOUT):

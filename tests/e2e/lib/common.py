@@ -129,5 +129,3 @@ def http_get(host, port, path="/", timeout=5):
         return answer.status, answer.read().decode(errors="replace")
     finally:
         connection.close()
-
-

@@ -74,11 +74,10 @@ Task<ResponseTimeouts::Response> ResponseTimeouts::wait(Task<Response> call, Dur
   if (slot.is_connected()) {
     slot.assign([signal = &state->signal](asio::cancellation_type type) { signal->emit(type); });
   }
-  auto running =
-      asio::co_spawn(env_.executor, std::move(call),
-                     asio::bind_cancellation_slot(state->signal.slot(), asio::use_awaitable));
   try {
-    co_return co_await std::move(running);
+    co_return co_await asio::co_spawn(
+        env_.executor, std::move(call),
+        asio::bind_cancellation_slot(state->signal.slot(), asio::use_awaitable));
   } catch (const boost::system::system_error&) {
     if (!state->failure) throw;
   }

@@ -120,8 +120,8 @@ TEST_CASE("fully populated objects round-trip through protobuf") {
   CHECK(kinds > 50);
 }
 
-// tests/e2e/apimachinery/test_protobuf_files.py names a directory in which k8s.io/api keeps each of its
-// kinds twice: KIND.json and KIND.pb. It runs this test alone, once for each release.
+// tests/e2e/apimachinery/test_protobuf_files.py names a directory in which k8s.io/api keeps each of
+// its kinds twice: KIND.json and KIND.pb. It runs this test alone, once for each release.
 TEST_CASE("protobuf encoding matches Kubernetes' libraries", "[.files]") {
   const char* directory = std::getenv("SKIFF_PROTOBUF_FILES");
   const char* release = std::getenv("SKIFF_PROTOBUF_RELEASE");
