@@ -32,7 +32,10 @@ class HostClaimPlugin final : public registry::AdmissionPlugin {
     using Object = api::metav1::PartialObjectMetadata;
     const WallTime now = clock_.wall();
     const WallTime second = std::chrono::floor<std::chrono::seconds>(now);
-    if (std::exchange(second_, second) != second) this_second_.hosts.clear();
+    if (std::exchange(second_, second) != second) {
+      this_second_.hosts.clear();
+      is_contested_ = false;
+    }
     std::set<std::string> before;
     std::map<std::string, WallTime> times;
     if (request.old != nullptr && !becomes_served(request)) {
@@ -44,8 +47,8 @@ class HostClaimPlugin final : public registry::AdmissionPlugin {
     std::vector<std::string> entries;
     for (const std::string& host : named_hosts(*request.resource, *request.object)) {
       if (!before.contains(host)) {
-        const bool is_contested = !request.dry_run() && !this_second_.claim(host, claimant);
-        if (request.old != nullptr || is_contested) times[host] = now;
+        is_contested_ |= !request.dry_run() && !this_second_.claim(host, claimant);
+        if (request.old != nullptr || is_contested_) times[host] = now;
       }
       if (!times.contains(host)) continue;
       entries.push_back(fmt::format("{}={}", host, format_micro_time(times[host])));
@@ -72,6 +75,9 @@ class HostClaimPlugin final : public registry::AdmissionPlugin {
   // A creationTimestamp has whole seconds, so it does not order the claims within one.
   WallTime second_;
   HostOwners this_second_;
+  // After a conflict, all claims of that second get exact times. The first claim may not count, if
+  // its object is refused, deleted or of another class.
+  bool is_contested_ = false;
 };
 
 }  // namespace
